@@ -1,13 +1,13 @@
 /** The client, which submits tasks and fetches their results. */
 
 import { Connection } from "./connection.js";
-import { TaskFailed } from "./errors.js";
+import { ResultMissing, TaskFailed } from "./errors.js";
 import { isUnknownField } from "./legacy.js";
 import { Limits } from "./limits.js";
 import type { CallOptions, ChangeOptions } from "./nodes.js";
 import { toBase64 } from "./platform.js";
 import { Queues } from "./queues.js";
-import { checkNames, gatherRequests, inherited, requestOf, uuidOf } from "./requests.js";
+import { checkNames, gatherRequests, inherited, requestOf, uuidOf, warnOfNames } from "./requests.js";
 import {
   type FoundTask,
   isOver,
@@ -25,6 +25,7 @@ import {
 import { Schedules } from "./schedules.js";
 import { check, type Schema } from "./schema.js";
 import { type ClientOptions, settingsOf } from "./settings.js";
+import { collisionOf, warnOfOwnKey } from "./shared-keys.js";
 import { bulkFilterOf, changeAll, filtersOf, type ListedTask, type ListOptions, type TaskFilter } from "./task-filter.js";
 import {
   addressOf,
@@ -49,6 +50,15 @@ export interface ResultOptions<Result> extends CallOptions {
   of?: AnyDefinition & { readonly "~types"?: { result: Result } };
 }
 
+/** The options of `submitMany` and `gather`. */
+export interface SubmitManyOptions extends ChangeOptions {
+  /**
+   * Up to 1,000 tasks are always submitted atomically. For more, `true` throws, and `false` submits batches of 1,000, so
+   * a failed call may have submitted some of them. Default: like `false`, with a warning.
+   */
+  atomic?: boolean;
+}
+
 /** The tasks created from a list of submissions, each with its own result type. */
 export type TasksOf<Many extends readonly Submission[]> = {
   -readonly [Index in keyof Many]: Many[Index] extends Submission<infer Result> ? Task<Result> : never;
@@ -56,6 +66,8 @@ export type TasksOf<Many extends readonly Submission[]> = {
 
 /** The property in which a submitted task stores its definition, for `result`. */
 const DEFINITION = Symbol.for("corndogs.definition");
+/** The property that explains why a submit has returned another function's task. */
+const COLLISION = Symbol.for("corndogs.collision");
 
 function defined<Result>(task: wire.Task, { definition }: Partial<SubmissionData>): Task<Result> {
   return Object.defineProperty(taskOf<Result>(task), DEFINITION, { value: definition });
@@ -121,17 +133,26 @@ export class Client {
       mayShare: true,
     });
     restorePayloads([answer.task], [request], placeholder);
-    return Object.assign(defined<Result>(answer.task, submission), { existing: answer.existing ?? false });
+    return Object.assign(this.#submitted<Result>(answer.task, request, submission), { existing: answer.existing ?? false });
   }
 
-  /** Submits several tasks, such as `[sendMail.with({ order: 7 })]`. Each batch of 1,000 is submitted atomically. */
+  #submitted<Result>(task: wire.Task, request: wire.Submit, submission: SubmissionData): Task<Result> {
+    warnOfOwnKey(request, task, this.connection.warn);
+    const [shown, collision] = [defined<Result>(task, submission), collisionOf(request, task)];
+    return collision ? Object.defineProperty(shown, COLLISION, { value: collision }) : shown;
+  }
+
+  /** Submits several tasks, such as `[sendMail.with({ order: 7 })]`: atomically, unless there are more than 1,000. */
   async submitMany<const Many extends readonly Submission[]>(
     submissions: Many,
-    options: ChangeOptions = {},
+    options: SubmitManyOptions = {},
   ): Promise<TasksOf<Many>> {
     const from = inherited(this);
-    const tasks = await this.#submitAll(await Promise.all(submissions.map((each) => requestOf(each, from))), options);
-    return tasks.map((task, index) => defined(task, submissions[index] as Submission)) as TasksOf<Many>;
+    const requests = await Promise.all(submissions.map((each) => requestOf(each, from)));
+    const tasks = await this.#submitAll("submitMany", requests, options);
+    return tasks.map((task, at) =>
+      this.#submitted(task, requests[at] as wire.Submit, submissions[at] as Submission),
+    ) as TasksOf<Many>;
   }
 
   /**
@@ -139,28 +160,37 @@ export class Client {
    * whose handler reads their results with `parts`.
    *
    * Up to 999 parts are submitted atomically, together with the join. With more parts, a failed call may already have
-   * submitted some of them; pass an `idempotencyKey` and your own `uuid`s so that you can repeat the call.
+   * submitted some of them; pass `atomic: false`, an `idempotencyKey` and your own `uuid`s so that you can repeat the call.
    */
   async gather<Result>(
     parts: Iterable<Submission>,
     join: Submission<Result>,
-    options: ChangeOptions = {},
+    options: SubmitManyOptions = {},
   ): Promise<SubmittedTask<Result>> {
     const requests = await gatherRequests(parts, join, inherited(this));
     const last = requests.at(-1) as wire.Submit;
     // A different uuid in the response then identifies an existing task with the same key.
     if (last.uniqueKey) last.uuid ??= timeOrderedUuid();
-    const task = (await this.#submitAll(requests, options)).at(-1) as wire.Task;
+    const task = (await this.#submitAll("gather", requests, options)).at(-1) as wire.Task;
     const existing = Boolean(last.uniqueKey) && task.uuid !== last.uuid;
     if (existing) {
       this.connection.log.warn(
         `task ${task.uuid} already has the join's unique key; it will not aggregate these ${requests.length - 1} parts`,
       );
     }
-    return Object.assign(defined<Result>(task, join), { existing });
+    return Object.assign(this.#submitted<Result>(task, last, join), { existing });
   }
 
-  async #submitAll(requests: wire.Submit[], { signal, idempotencyKey: key }: ChangeOptions): Promise<wire.Task[]> {
+  async #submitAll(method: string, requests: wire.Submit[], options: SubmitManyOptions): Promise<wire.Task[]> {
+    const { signal, idempotencyKey: key, atomic } = options;
+    warnOfNames(method, options, ["atomic", "signal", "idempotencyKey"], this.connection.warn);
+    if (requests.length > wire.MAX_BATCH && atomic !== false) {
+      const problem = `${method}: more than 1,000 tasks cannot be submitted atomically`;
+      if (atomic) throw new RangeError(`${problem}, got ${requests.length}; pass \`atomic: false\` to submit them in batches`);
+      this.connection.warn(
+        `${problem}, so they are submitted in batches; pass \`atomic: false\` to accept that, or \`atomic: true\` to throw`,
+      );
+    }
     const made: wire.Task[] = [];
     for (let first = 0; first < requests.length; first += wire.MAX_BATCH) {
       const tasks = requests.slice(first, first + wire.MAX_BATCH);
@@ -178,6 +208,8 @@ export class Client {
    */
   async result<Result = unknown>(task: Task<Result> | string, options: ResultOptions<Result> = {}): Promise<Result> {
     const request = { uuid: uuidOf(task), waitMs: wire.MAX_WAIT_MS };
+    const collision = (task as { [COLLISION]?: string })[COLLISION];
+    if (collision) throw new ResultMissing(collision);
     const of = options.of ?? (task as { [DEFINITION]?: AnyDefinition })[DEFINITION];
     for (;;) {
       const found = await this.connection.call<wire.Found>("GetTask", request, {

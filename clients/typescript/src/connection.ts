@@ -36,7 +36,9 @@ export class Connection implements Caller {
     this.caller = new Nodes(settings, postFor(settings, options.fetch), this.log, { multiplexed, sharesSubmits });
   }
 
-  call<Response>(method: string, request: object, policy?: Policy): Promise<Response> {
-    return (this.inline ?? this.caller).call(method, request, policy);
+  async call<Response>(method: string, request: object, policy?: Policy): Promise<Response> {
+    const response = await (this.inline ?? this.caller).call<Response & { warnings?: string[] }>(method, request, policy);
+    for (const warning of response.warnings ?? []) this.warn(warning);
+    return response;
   }
 }

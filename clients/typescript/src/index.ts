@@ -3,7 +3,7 @@
  * `corndogs-client/worker`.
  */
 
-export { Client, type ResultOptions, type TasksOf } from "./client.js";
+export { Client, type ResultOptions, type SubmitManyOptions, type TasksOf } from "./client.js";
 export type { Span } from "./duration.js";
 export {
   AlreadyExists,

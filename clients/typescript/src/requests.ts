@@ -6,10 +6,12 @@ import { InvalidValue } from "./errors.js";
 import { snapshot, stringify } from "./json.js";
 import { Payload } from "./payload.js";
 import { toBase64 } from "./platform.js";
+import { SHARED_KEY } from "./shared-keys.js";
 import type {
   AnyDefinition,
   Backoff,
   ClientRef,
+  CommonOptions,
   Submission,
   SubmissionData,
   SubmitOptions,
@@ -21,10 +23,10 @@ import { encode, jsonOf } from "./values.js";
 import * as wire from "./wire.js";
 
 export const DEFAULT_ATTEMPTS = 25;
-export const DEFAULT_BACKOFF: wire.Backoff = { initial: 1, cap: 3600, factorPercent: 200, jitterPercent: 20 };
+export const DEFAULT_BACKOFF = { initial: 1, cap: 3600, factorPercent: 200, jitterPercent: 20 } satisfies wire.Backoff;
 
-const COMMON = "queue priority maxAttempts backoff expiresIn keepResult uniqueMode metadata unique costs";
-const OF_DEFINITIONS = `${COMMON} labels timeLimit handlesCancel aliases input output`.split(" ");
+const COMMON = "queue priority maxAttempts backoff expiresIn keepResult uniqueMode sharesKey metadata unique costs";
+export const OF_DEFINITIONS = `${COMMON} labels timeLimit handlesCancel aliases input output`.split(" ");
 const OF_SUBMITS = `${COMMON} delay notBefore uuid run after before ifPartFails`.split(" ");
 
 /** The properties that a task inherits from the context in which it is submitted. */
@@ -51,6 +53,16 @@ export function checkNames(options: object, known: readonly string[]): void {
   if (unknown) throw new TypeError(`${unknown}: unknown option; valid options: ${known.join(", ")}`);
 }
 
+/** Like `checkNames`, where released versions have accepted any name. */
+export function warnOfNames(subject: string, options: object, known: readonly string[], warn: Inherited["warn"]): void {
+  for (const name of Object.keys(options))
+    if (!known.includes(name)) warn?.(`${subject}: ignoring the unknown option ${name}; valid options: ${known.join(", ")}`);
+}
+
+export function warnOfBackoff(backoff: Backoff | undefined, warn: Inherited["warn"]): void {
+  if (backoff) warnOfNames("backoff", backoff, ["initial", "cap", "factor", "jitter"], warn);
+}
+
 export function uuidOf(task: TaskRef): string {
   const uuid = typeof task === "string" ? task : task?.uuid;
   if (typeof uuid !== "string") throw new TypeError("expected a task or its uuid; check for a missing `await`");
@@ -64,6 +76,18 @@ export function backoffOf({ initial, cap, factor = 2, jitter = 0 }: Backoff): wi
     factorPercent: int64("backoff.factor", Math.round(factor * 100)),
     jitterPercent: int64("backoff.jitter", Math.round(jitter * 100)),
   };
+}
+
+/** Without attempts or a cap, a policy keeps the default cap and jitter. For a submit, the server applies that rule. */
+export function policyBackoffOf({
+  backoff,
+  maxAttempts,
+}: Pick<CommonOptions, "backoff" | "maxAttempts">): wire.Backoff | undefined {
+  if (!backoff) return undefined;
+  const given = backoffOf(backoff);
+  if (maxAttempts !== undefined || given.cap) return given;
+  const jitterPercent = backoff.jitter === undefined ? DEFAULT_BACKOFF.jitterPercent : given.jitterPercent;
+  return { ...given, cap: Math.max(DEFAULT_BACKOFF.cap, Number(given.initial)), jitterPercent };
 }
 
 /** Encodes a 64-bit integer. Rejects NaN, which JSON would turn into `null` and the server would read as 0. */
@@ -120,6 +144,28 @@ function labelsOf(
   return Object.fromEntries(shown);
 }
 
+function warnOfIgnored(
+  { definition, options: own }: SubmissionData,
+  metadata: Record<string, string>,
+  warn: Inherited["warn"],
+): void {
+  const { name, options: usual } = definition;
+  const mode = own.uniqueMode ?? usual.uniqueMode ?? "keep";
+  if (mode !== "keep" && (own.unique ?? usual.unique) === undefined)
+    warn?.(`${name}: uniqueMode "${mode}" has no effect without \`unique\``);
+  else if (mode === "debounce" && !(own.delay ?? own.notBefore))
+    warn?.(`${name}: uniqueMode "debounce" needs a \`delay\` in each submit`);
+  if ((metadata[wire.FUNCTION] ?? name) !== name)
+    warn?.(`${name}: ignoring the metadata key or label "${wire.FUNCTION}", which is reserved for the task's name`);
+  warnOfBackoff(own.backoff ?? usual.backoff, warn);
+}
+
+/** A renamed function shares its keys with the tasks that were queued under its aliases. */
+function sharingOf({ definition: { options: usual }, options: own }: SubmissionData): Record<string, string> | undefined {
+  const names = (own.sharesKey ?? usual.sharesKey) ? "*" : usual.aliases?.join(",");
+  return names ? { [SHARED_KEY]: names } : undefined;
+}
+
 /** Builds the submit request for one task. */
 export async function requestOf(submission: SubmissionData, from: Inherited): Promise<wire.Submit> {
   if (!submission?.definition) throw new TypeError("expected a task to submit, such as `sendMail.with({ order: 7 })`");
@@ -137,14 +183,17 @@ export async function requestOf(submission: SubmissionData, from: Inherited): Pr
   const uniqueMode = own.uniqueMode ?? usual.uniqueMode;
   const costs = own.costs ?? (typeof usual.costs === "function" ? usual.costs(args) : usual.costs);
   const metadata = { ...(usual.labels && labelsOf(usual.labels, args)), ...usual.metadata, ...own.metadata };
+  const uniqueKey = own.unique ?? (typeof usual.unique === "function" ? usual.unique(args) : usual.unique);
+  const sharing = uniqueKey ? sharingOf(submission) : undefined;
+  warnOfIgnored(submission, metadata, warn);
   return {
     queue: own.queue || definition.queue,
     payload: toBase64(json),
-    metadata: { ...(metadata.traceparent ? undefined : trace), ...metadata, [wire.FUNCTION]: definition.name },
+    metadata: { ...(metadata.traceparent ? undefined : trace), ...sharing, ...metadata, [wire.FUNCTION]: definition.name },
     priority: int64("priority", own.priority ?? usual.priority),
     uuid: own.uuid,
     notBefore: dueAt(own),
-    uniqueKey: own.unique ?? (typeof usual.unique === "function" ? usual.unique(args) : usual.unique),
+    uniqueKey,
     uniqueMode: uniqueMode && `UNIQUE_MODE_${uniqueMode.toUpperCase()}`,
     maxAttempts: maxAttempts === Infinity ? 0 : int64("maxAttempts", maxAttempts ?? DEFAULT_ATTEMPTS),
     queueMaxAttempts: maxAttempts === undefined,

@@ -8,13 +8,16 @@ import type { ClientOptions } from "./settings.js";
 export interface Backoff {
   /** The delay after the first failure. */
   initial: Span;
-  /** The maximum delay; default: one year. */
+  /**
+   * The maximum delay. If `maxAttempts` is omitted too, the default is one hour or `initial`, whichever is longer, and
+   * `jitter` defaults to 0.2. Otherwise, it is one year.
+   */
   cap?: Span;
   /** The multiplier applied to each successive delay, from 1 to 100; default: 2. */
   factor?: number;
   /**
    * Shortens each delay randomly by up to this fraction, from 0 to 1, so that tasks that fail together don't retry
-   * together.
+   * together. For a task, 0 is the same as omitting it.
    */
   jitter?: number;
 }
@@ -44,6 +47,11 @@ export interface CommonOptions {
    * gives it the new input; `debounce` also restarts its wait with the new `delay`.
    */
   uniqueMode?: "keep" | "replace" | "debounce";
+  /**
+   * Declares that other functions of the queue use the same unique keys on purpose. Otherwise, a submit that meets their
+   * task logs a warning, and `result` throws `ResultMissing`.
+   */
+  sharesKey?: boolean;
   metadata?: Readonly<Record<string, string>>;
 }
 
@@ -87,8 +95,11 @@ export interface TaskOptions<Args> extends CommonOptions {
    * the worker's `timeLimit`, which `"off"` disables.
    */
   timeLimit?: Span | "off";
-  /** Canceling the task makes its next durable step or wait throw `Canceled`, so that the handler can compensate. */
-  handlesCancel?: boolean;
+  /**
+   * With `"strict"`, once the task is canceled, every new step, wait, child, `publish` and `reply` outside `uncancelable`
+   * throws `Canceled`, so that the handler can compensate. `true` selects the earlier rules; see the upgrade guide.
+   */
+  handlesCancel?: boolean | "strict";
   /** Previous names, which queued tasks may still use. */
   aliases?: readonly string[];
 }

@@ -81,6 +81,7 @@ export interface Submit extends Common {
 export interface SubmitResult {
   task?: Task;
   existing?: boolean;
+  warnings?: string[];
   code?: number;
   message?: string;
   reason?: string;
@@ -179,7 +180,7 @@ export interface CaughtError {
   isProtected?: boolean;
 }
 
-export type OnCancel = "ON_CANCEL_RAISE" | "ON_CANCEL_DEFER" | "ON_CANCEL_ALWAYS" | undefined;
+export type OnCancel = "ON_CANCEL_RAISE" | "ON_CANCEL_DEFER" | "ON_CANCEL_ALWAYS" | "ON_CANCEL_STRICT" | undefined;
 
 export interface BeginStep {
   name: string;

@@ -40,6 +40,43 @@ test("Promise.race and a lock have the same order in every replay", async () => 
   assert.deepEqual([...seen], ["1: 1,1,2,2,3,3"]);
 });
 
+test("a replay returns its values without an iteration of the event loop for each", async (t) => {
+  const items = Array.from({ length: 40 }, (_, n) => n);
+  let [iterations, ofLastRun] = [0, 0];
+  const count = () => {
+    iterations++;
+    counter = setImmediate(count);
+  };
+  let counter = setImmediate(count);
+  t.after(() => clearImmediate(counter));
+  const handler = async ({ step, sleep }: Job) => {
+    const before = iterations;
+    await Promise.all(items.map((n) => step(`parallel-${n}`, () => n)));
+    for (const n of items) await step(`sequential-${n}`, () => n);
+    ofLastRun = iterations - before;
+    await sleep("later", DAY);
+  };
+  await stateOf(handler, { replay: true });
+  assert.ok(ofLastRun < items.length, `${ofLastRun} iterations`);
+});
+
+test("a branch that yields to the event loop keeps its turn in replays", async () => {
+  const seen = new Set<string>();
+  const handler = async ({ sleep }: Job) => {
+    const order: number[] = [];
+    const branch = async (days: number) => {
+      await sleep(`timer-${days}`, { days });
+      if (days % 2) await nextTurn();
+      order.push(days);
+    };
+    await Promise.all([4, 3, 2, 1].map(branch));
+    seen.add(`${order}`);
+    await sleep("later", DAY);
+  };
+  await stateOf(handler, { replay: true });
+  assert.deepEqual([...seen], ["1,2,3,4"]);
+});
+
 for (const replay of [false, true]) {
   test(`a cancellation reaches a branch behind a semaphore despite fake timers, with replay ${replay}`, async (t) => {
     t.mock.timers.enable({ apis: ["setTimeout", "Date"] });

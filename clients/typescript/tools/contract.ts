@@ -42,6 +42,7 @@ const KINDS = [
 const program = z.strictObject({ steps: z.array(z.any()) });
 const act = corndogs.defineTask("act", { input: program, keepResult: true });
 const cancelable = corndogs.defineTask("cancelable", { input: program, keepResult: true, handlesCancel: true });
+const strict = corndogs.defineTask("strict", { input: program, keepResult: true, handlesCancel: "strict" });
 const bulk = corndogs.defineTask<{ n: number; mode: string }, number>("bulk");
 const values = corndogs.defineTask("values", {
   keepResult: true,
@@ -160,7 +161,7 @@ async function valuesOf(steps: Loose[] | undefined, job: Job): Promise<unknown[]
 }
 
 const lastOf = async (steps: Loose[] | undefined, job: Job) => (await valuesOf(steps, job)).at(-1) ?? null;
-const definitionOf = (name: string) => (name === "cancelable" ? cancelable : act);
+const definitionOf = (name: string) => [cancelable, strict].find((each) => each.name === name) ?? act;
 const targetOf = ({ uuid, queue, unique_key }: Loose) => uuid ?? { queue, unique: unique_key };
 const timeoutOf = (seconds: number) => AbortSignal.timeout(Math.ceil(seconds * 1000));
 const child = ({ function: name, steps, queue, max_attempts = 1 }: Loose) =>
@@ -173,7 +174,7 @@ function alternativeOf(step: Loose): Alternative {
 }
 
 async function runInPlace({ function: name, steps, replay, inputs = [] }: Loose): Promise<object> {
-  const worker = new Worker(client).handle(act, doSteps).handle(cancelable, doSteps);
+  const worker = new Worker(client).handle(act, doSteps).handle(cancelable, doSteps).handle(strict, doSteps);
   let outcome = {};
   const test = async () => {
     const task = await client.submit(definitionOf(name), { steps }, { maxAttempts: 1 });
@@ -201,7 +202,7 @@ const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
       await sleep((s * 1000) / times);
     }
   },
-  submit: async ({ queue }) => void (await client.submit(act, { steps: [] }, { queue })),
+  submit: async ({ queue, unique_key }) => void (await client.submit(act, { steps: [] }, { queue, unique: unique_key })),
   next: ({ queue, times = 0 }, { next }) => {
     const metadata = Object.fromEntries(Array.from({ length: times }, (_, number) => [`key${number}`, "value"]));
     next(act.with({ steps: [] }, { queue, metadata }));
@@ -305,12 +306,15 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
     client = new corndogs.Client(addresses);
     return client.addresses;
   },
-  submit: async ({ function: name, arguments: input, queue, uuid, priority, expires_in_s, backoff_s, timeout_s }) => {
+  submit: async ({ function: name, arguments: input, queue, uuid, priority, expires_in_s, backoff_s, timeout_s, ...rest }) => {
     const signal = timeout_s && AbortSignal.timeout(Math.ceil(timeout_s * 1000));
     const expiresIn = expires_in_s && { seconds: expires_in_s };
     const options = { queue, uuid, priority, expiresIn, signal, backoff: backoff_s && { initial: { seconds: backoff_s } } };
-    if (name === "act") return (await client.submit(act, input, options)).uuid;
-    return (await client.submit(values, { ...input, moment: new Date(input.moment) }, options)).uuid;
+    if (name !== "act") return (await client.submit(values, { ...input, moment: new Date(input.moment) }, options)).uuid;
+    const key = { unique: rest.unique_key, uniqueMode: rest.unique_mode, sharesKey: rest.shares_key };
+    const task = await client.submit(act, input, { ...options, ...key });
+    if (rest.result_timeout_s) await client.result(task, { signal: timeoutOf(rest.result_timeout_s) });
+    return task.uuid;
   },
   submit_concurrently: ({ submits }) => Promise.all(submits.map((submit: Loose) => responseTo({ ...submit, do: "submit" }))),
   result: ({ uuid, timeout_s }) => client.result(uuid, { signal: AbortSignal.timeout(timeout_s * 1000) }),
@@ -368,7 +372,7 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
     });
     if (batch_size) worker.handleBatch(bulk, { size: batch_size, linger: { seconds: linger_s } }, doBatch);
     const options = { maxAttempts: max_attempts, timeLimit: time_limit_s && { seconds: time_limit_s } };
-    for (const each of [act, cancelable])
+    for (const each of [act, cancelable, strict])
       if (functions.includes(each.name)) worker.handle({ ...each, options: { ...each.options, ...options } }, doSteps);
     if (functions.includes("values")) {
       worker.handle(values, ({ integer, number, text, truth, moment, ...same }) => {

@@ -134,6 +134,7 @@ export class Leases implements Holder, LeaseOwner {
       isOrdered,
       hasRecovery,
       hasOrder: capabilities.includes("step_order"),
+      hasStrictCancel: capabilities.includes("strict_cancel"),
     });
   }
 

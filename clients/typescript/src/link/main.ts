@@ -4,6 +4,7 @@
  */
 
 import { writeSync } from "node:fs";
+import type { Server } from "node:http";
 import net from "node:net";
 import tls from "node:tls";
 import { parentPort, workerData } from "node:worker_threads";
@@ -12,6 +13,7 @@ import { CorndogsError } from "../errors.js";
 import type { Logger } from "../log.js";
 import { Nodes } from "../nodes.js";
 import { socketPool } from "../transport/socket-pool.js";
+import { serveHealth, Vitals } from "./health.js";
 import { Leases } from "./leases.js";
 import { DUPLICATE_SIGNAL_MS, now, type Setup, SIGNALS, type ToLink, type ToProgram } from "./messages.js";
 
@@ -36,6 +38,7 @@ const headers = {
 const nodes = new Nodes(settings, socketPool({ net, tls: () => tls }, settings.tls), log, { headers });
 const leases = new Leases(setup, nodes, log, tell);
 const [stopping, hurried, detached] = [new Latch(), new Latch(), new Latch()];
+let healthServer: Server | undefined;
 
 /** `hurry` ends the grace period. */
 function stop(hurry: boolean): void {
@@ -77,6 +80,7 @@ function listenForSignals(): void {
  * doesn't, a handler is blocking it, and only this thread can end the process.
  */
 function end(error?: CorndogsError): void {
+  healthServer?.close();
   const [bySignal, following] = [Object.keys(signals).length > 0, leases.following()];
   const refusal = error && { code: error.code, message: error.message, reason: error.reason };
   tell({ kind: "ended", bySignal, refusal, isFollowing: following.length > 0 });
@@ -92,6 +96,16 @@ function end(error?: CorndogsError): void {
   }, NOTICE_MS);
 }
 
+async function run(): Promise<void> {
+  if (setup.healthAddress) {
+    const vitals = new Vitals(setup.concurrency, setup.vitals);
+    healthServer = await serveHealth(setup.healthAddress, () => vitals.problem());
+    log.info(`serving the health check on port ${(healthServer.address() as net.AddressInfo).port}`);
+  }
+  log.info(`started: claiming tasks of ${setup.queues.join(", ")} from ${settings.addresses.join(", ")}`);
+  await Promise.race([leases.session.run(), stopping.promise]).finally(() => leases.shutDown(hurried.promise));
+}
+
 parentPort?.on("message", (message: ToLink) => {
   if (message.kind === "stop") stop(message.hurry);
   else if (message.kind === "signal") onSignal("there");
@@ -99,9 +113,7 @@ parentPort?.on("message", (message: ToLink) => {
   else leases.onMessage(message);
 });
 if (setup.handlesSignals) listenForSignals();
-log.info(`started: claiming tasks of ${setup.queues.join(", ")} from ${settings.addresses.join(", ")}`);
-const running = Promise.race([leases.session.run(), stopping.promise]).finally(() => leases.shutDown(hurried.promise));
-running.then(
+run().then(
   () => end(),
   (error) => {
     if (!(error instanceof CorndogsError)) throw error;

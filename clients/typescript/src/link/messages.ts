@@ -22,6 +22,9 @@ export interface Setup {
   largestBatch: number;
   /** Whether SIGTERM and Ctrl-C stop the worker. */
   handlesSignals: boolean;
+  healthAddress: { port: number; host?: string } | undefined;
+  /** The memory of the worker's `Vitals`. */
+  vitals?: SharedArrayBuffer;
 }
 
 /**
@@ -44,6 +47,7 @@ export interface HeldTask extends Cell {
   task: wire.Task;
   hasRecovery: boolean;
   hasOrder: boolean;
+  hasStrictCancel: boolean;
 }
 
 /** An operation on a task's durable values. */
@@ -82,6 +86,8 @@ export interface Delivery {
   hasRecovery: boolean;
   /** Whether it has `step_order`. */
   hasOrder: boolean;
+  /** Whether it has `strict_cancel`. */
+  hasStrictCancel: boolean;
 }
 
 export interface Abort {

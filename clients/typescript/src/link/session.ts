@@ -126,7 +126,7 @@ export class Session implements StreamOwner {
       const { task, step, ...fields } = await this.nodes.call<Response>(METHODS[kind], request, policy);
       if (!task && !step) return { error: errorOf("not_found", "the task is no longer held") };
       return step
-        ? { steps: [step] }
+        ? { steps: [step], warnings: fields.warnings }
         : { ...fields, state: task?.currentState, isCanceling: task?.isCanceling, isReserved: task?.isReserved };
     } catch (error) {
       return { error: error instanceof CorndogsError ? error : errorOf("unavailable", "timed out waiting for a response") };

@@ -5,13 +5,15 @@ import { randomUUID } from "node:crypto";
 import { currentAttempt } from "../current-task.js";
 import { milliseconds, type Span } from "../duration.js";
 import { stringify } from "../json.js";
-import type { Caller } from "../nodes.js";
+import type { Caller, Policy } from "../nodes.js";
 import { toBase64 } from "../platform.js";
 import { checkNames } from "../requests.js";
 import { type Task, taskOf } from "../responses.js";
+import { functionOf } from "../shared-keys.js";
 import type { Address, FoundStep } from "../task-values.js";
 import type * as wire from "../wire.js";
 import type { Worker } from "../worker/worker.js";
+import { keepsHolder, keyOf } from "./inline-keys.js";
 import { InlineRunner } from "./inline-runner.js";
 import type { InlineTask } from "./inline-task.js";
 
@@ -58,6 +60,8 @@ function deliver(input: InPlaceInput, task: InlineTask): void {
 class InPlace implements Caller {
   readonly runner: InlineRunner;
   readonly #inputs: readonly InPlaceInput[];
+  /** By method and idempotency key. */
+  readonly #answers = new Map<string, object>();
 
   constructor(worker: Worker, { signals = {}, inputs = [], replay = false }: InPlaceOptions) {
     for (const input of inputs) checkNames(input, ["at", "signal", "topic", "value", "cancel"]);
@@ -69,15 +73,18 @@ class InPlace implements Caller {
     this.#inputs = inputs;
   }
 
-  async call<Response>(method: string, request: object): Promise<Response> {
-    return (await this.#answer(method, request as Request)) as Response;
+  async call<Response>(method: string, request: object, { idempotencyKey }: Policy = {}): Promise<Response> {
+    const key = `${method} ${idempotencyKey ?? ""}`;
+    const answer = this.#answers.get(key) ?? (await this.#answer(method, request as Request));
+    if (idempotencyKey) this.#answers.set(key, answer);
+    return answer as Response;
   }
 
   async #answer(method: string, request: Request): Promise<object> {
     const known = this.#find(request.submit ?? request);
     switch (method) {
       case "SubmitTask":
-        return { task: (await this.#runAll([request as wire.Submit]))[0] };
+        return this.#submit(request as wire.Submit);
       case "SubmitTasks":
         return { tasks: await this.#runAll(request.tasks) };
       case "GetTask":
@@ -127,15 +134,33 @@ class InPlace implements Caller {
   async #send(known: InlineTask | undefined, { submit, topic, value }: Request): Promise<object> {
     const message = { topic, value, messageId: randomUUID() };
     const live = known?.isLive ? known : undefined;
+    if (submit) this.runner.keys.warnOfCollision(submit);
     live?.send(message);
     const task = live?.task ?? (submit && (await this.#run(submit, (root) => root.send(message))));
     return { ...task, messageId: message.messageId, submitted: !live };
   }
 
+  async #submit(submit: wire.Submit): Promise<{ task: wire.Task; existing?: boolean }> {
+    const task = this.runner.existing(submit)?.task;
+    return task ? { task, existing: task.uuid !== submit.uuid } : { task: await this.#run(submit) };
+  }
+
+  /** On a server, none of a batch's tasks ends before the last is submitted, so those with one key become one task. */
   async #runAll(submits: wire.Submit[]): Promise<wire.Task[]> {
-    const tasks: wire.Task[] = [];
-    for (const submit of submits) tasks.push(await this.#run(submit));
-    return tasks;
+    const holders = new Map<string | undefined, wire.Submit>();
+    const merged = submits.map((submit) => {
+      const holder = holders.get(keyOf(submit));
+      if (holder && keepsHolder(submit)) return holder;
+      if (holder && functionOf(holder) === functionOf(submit)) return Object.assign(holder, { payload: submit.payload });
+      if (submit.uniqueKey) holders.set(keyOf(submit), submit);
+      return submit;
+    });
+    const tasks = new Map<wire.Submit, wire.Task>();
+    for (const [index, submit] of merged.entries()) {
+      if (tasks.has(submit)) this.runner.keys.warnOfCollision(submits[index] as wire.Submit);
+      else tasks.set(submit, (await this.#submit(submit)).task);
+    }
+    return merged.map((submit) => tasks.get(submit) as wire.Task);
   }
 
   async #run(submit: wire.Submit, prepare?: (root: InlineTask) => void): Promise<wire.Task> {
@@ -154,20 +179,20 @@ class Scopes implements Caller {
   readonly current = new AsyncLocalStorage<InPlace>();
   readonly open = new Set<InPlace>();
 
-  async call<Response>(method: string, request: object): Promise<Response> {
+  async call<Response>(method: string, request: object, policy?: Policy): Promise<Response> {
     // A web server that was started before the test submits from outside of its context.
     const scope = this.current.getStore() ?? (this.open.size === 1 ? [...this.open][0] : undefined);
     if (!scope)
       throw new Error(`${method} was called outside of several overlapping \`inPlace\` calls; run these tests sequentially`);
-    return scope.call(method, request);
+    return scope.call(method, request, policy);
   }
 }
 
 /**
  * Runs tasks inline: during `test`, each task that the worker's client submits runs immediately, with the same JSON
  * round trip and schemas as with a server. A handler's exception is thrown by the submit call. Delays and waits use a
- * virtual clock. Retries of tasks, deduplication and limits don't apply. Returns the tasks that ran, in the order
- * in which they started.
+ * virtual clock. Retries of tasks and limits don't apply, and a task frees its unique key before its submit returns.
+ * Returns the tasks that ran, in the order in which they started.
  *
  * ```ts
  * const ran = await inPlace(worker, () => corndogs.submit(sendMail, { order: 7 }));

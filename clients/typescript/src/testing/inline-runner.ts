@@ -2,12 +2,15 @@
 
 import { describe, Suspended } from "../errors.js";
 import { toBase64 } from "../platform.js";
-import * as wire from "../wire.js";
+import { functionOf, SHARED_KEY } from "../shared-keys.js";
+import type * as wire from "../wire.js";
 import { Attempt, MAX_RESULT_BYTES } from "../worker/job.js";
 import { UnknownWinner } from "../worker/races.js";
 import { argumentsOf, type Returned } from "../worker/registry.js";
 import type { Worker } from "../worker/worker.js";
+import { InlineKeys, keyOf } from "./inline-keys.js";
 import { InlineTask, type TaskHost } from "./inline-task.js";
+import { InlineTimeLimit } from "./inline-time-limit.js";
 import { VirtualClock } from "./virtual-clock.js";
 
 /** Whether a parent receives this child's outcome. Without a result, the child's next task takes its place. */
@@ -21,18 +24,37 @@ export class InlineRunner implements TaskHost {
   readonly replies = new Map<string, wire.Step>();
   readonly signals: TaskHost["signals"];
   readonly replay: boolean;
+  readonly warn: TaskHost["warn"];
+  readonly keys: InlineKeys;
   readonly #worker: Worker;
+  /** By uuid, including those that have not started. */
+  readonly #created = new Map<string, InlineTask>();
 
   constructor(worker: Worker, signals: TaskHost["signals"], replay: boolean) {
     this.#worker = worker;
     this.signals = signals;
     this.replay = replay;
+    this.warn = worker.client.connection.warn;
+    this.keys = new InlineKeys(this.warn);
+  }
+
+  /** Returns the task that a server would return instead of creating one. */
+  existing(submit: wire.Submit): InlineTask | undefined {
+    return this.#created.get(submit.uuid ?? "") ?? this.keys.holderOf(submit);
+  }
+
+  #create(submit: wire.Submit, clock: VirtualClock): InlineTask {
+    const created = new InlineTask(submit, clock, this);
+    this.#created.set(created.task.uuid, created);
+    this.keys.add(created);
+    if (submit.before?.length) this.warn(`${functionOf(submit)}: \`before\` has no effect in \`inPlace\`; use \`withServer\``);
+    return created;
   }
 
   /** Throws the error that makes the task, or one of its next tasks, dead. */
   async run(submit: wire.Submit, prepare: (task: InlineTask) => void): Promise<InlineTask> {
     const clock = new VirtualClock();
-    const root = new InlineTask(submit, clock, this);
+    const root = this.#create(submit, clock);
     let ended: PromiseSettledResult<void> | undefined;
     prepare(root);
     clock.spawn(async () => {
@@ -51,11 +73,13 @@ export class InlineRunner implements TaskHost {
   }
 
   startChild(parent: InlineTask, { name, child }: wire.Wait): InlineTask {
+    this.keys.checkChild(parent.task, name, child as wire.Submit);
+    const { [SHARED_KEY]: _, ...labels } = parent.task.metadata ?? {};
     const inherited = {
       priority: child?.priority ?? parent.task.priority,
-      metadata: { ...parent.task.metadata, ...child?.metadata },
+      metadata: { ...labels, ...child?.metadata },
     };
-    const started = new InlineTask({ ...(child as wire.Submit), ...inherited }, parent.clock, this);
+    const started = this.#create({ ...(child as wire.Submit), ...inherited }, parent.clock);
     // The parent receives an error as a `ChildFailed`.
     parent.clock.spawn(() => this.#runChain(started, (last) => parent.childEnded(name, last)).catch(() => {}));
     return started;
@@ -63,7 +87,7 @@ export class InlineRunner implements TaskHost {
 
   async #runChain(first: InlineTask, tellParent?: (last: InlineTask) => void): Promise<void> {
     for (let current: InlineTask | undefined = first; current; current = current.next) {
-      let further: wire.Submit[];
+      let further: InlineTask[];
       try {
         further = await this.#runOne(current, tellParent !== undefined);
       } finally {
@@ -72,20 +96,21 @@ export class InlineRunner implements TaskHost {
           tellParent = undefined;
         }
       }
-      for (const submit of further) {
-        const running = this.#runChain(new InlineTask(submit, first.clock, this));
+      for (const task of further) {
+        const running = this.#runChain(task);
         await (tellParent ? running.catch(() => {}) : running);
       }
     }
   }
 
   /** Returns the tasks that it has submitted in addition to its next task. */
-  async #runOne(current: InlineTask, isChild: boolean): Promise<wire.Submit[]> {
+  async #runOne(current: InlineTask, isChild: boolean): Promise<InlineTask[]> {
     const { task, clock } = current;
     this.tasks.set(task.uuid, current);
     const delayS = Math.ceil((Number(task.notBefore ?? 0) / 1e6 - Date.now()) / 1000);
     if (delayS > 0) await clock.block((wake) => clock.after(1000 * delayS, wake));
     task.keepResult ||= isChild;
+    this.#checkParts(current);
     let completion: wire.Complete | undefined;
     try {
       while (!completion && current.isLive) completion = await this.#attempt(current);
@@ -102,8 +127,20 @@ export class InlineRunner implements TaskHost {
     const resultMissing = `the result is too large to store: ${bytes} bytes, maximum ${MAX_RESULT_BYTES}`;
     current.outcome = isChild || bytes <= MAX_RESULT_BYTES ? outcome : { resultMissing };
     task.currentState = "completed";
-    current.next = nextTask && this.#nextOf(current, nextTask, readSignals?.names ?? []);
-    return furtherTasks;
+    if (!nextTask) return [];
+    this.keys.passOn(task, [...furtherTasks, nextTask]);
+    const further = furtherTasks.flatMap((submit) => (this.existing(submit) ? [] : this.#create(submit, clock)));
+    if (!this.existing(nextTask)) current.next = this.#nextOf(current, nextTask, readSignals?.names ?? []);
+    return further;
+  }
+
+  #checkParts(join: InlineTask): void {
+    const { after = [], ifPartFails } = join.submit;
+    const parts = after.flatMap((uuid) => this.#created.get(uuid) ?? []);
+    if (!parts.some(({ isLive, task }) => !isLive && task.currentState !== "completed")) return;
+    if (ifPartFails === "IF_PART_FAILS_CANCEL") join.cancel(true);
+    if (ifPartFails === "IF_PART_FAILS_WAIT")
+      this.warn(`${functionOf(join.task)}: a server would wait for its failed part, but \`inPlace\` runs it; use \`withServer\``);
   }
 
   #nextOf(
@@ -111,10 +148,12 @@ export class InlineRunner implements TaskHost {
     submit: wire.Submit,
     readSignals: string[],
   ): InlineTask | undefined {
-    const next = new InlineTask(submit, clock, this);
-    if (!task.uniqueKey || submit.uniqueKey !== task.uniqueKey || submit.queue !== task.queue) return next;
-    values.handOver(next.values, readSignals);
-    if (submit.metadata?.[wire.FUNCTION] !== task.metadata?.[wire.FUNCTION]) return task.isCanceling ? undefined : next;
+    const continues = task.uniqueKey && keyOf(submit) === keyOf(task);
+    const isSameFunction = functionOf(submit) === functionOf(task);
+    if (continues && task.isCanceling && !isSameFunction) return undefined;
+    const next = this.#create(submit, clock);
+    if (continues) values.handOver(next.values, readSignals);
+    if (!continues || !isSameFunction) return next;
     next.handlesCancel = handlesCancel;
     next.task.isCanceling = task.isCanceling;
     return next;
@@ -125,12 +164,14 @@ export class InlineRunner implements TaskHost {
     const [{ client, handlers }, { task }] = [this.#worker, current];
     const registration = handlers.find(task);
     task.stepCount = current.values.steps.size;
+    const limit = new InlineTimeLimit(registration, this.warn);
     const attempt = new Attempt(task, client, new AbortController().signal, {
       progress: (progress) => Object.assign(task, { progress }),
       used: (used) => Object.assign(task, { used }),
-      step: registration.batch ? undefined : (operation) => current.perform(operation),
+      step: registration.batch ? undefined : (operation) => limit.during(operation, () => current.perform(operation)),
       hasRecovery: true,
       hasOrder: true,
+      hasStrictCancel: true,
       isInline: true,
       now: () => current.clock.now,
     });
@@ -144,6 +185,7 @@ export class InlineRunner implements TaskHost {
       throw error;
     } finally {
       attempt.hasReturned = true;
+      limit.check();
     }
   }
 }

@@ -3,6 +3,7 @@
 import { randomUUID } from "node:crypto";
 import type { StepOperation } from "../link/messages.js";
 import { toBase64 } from "../platform.js";
+import { functionOf } from "../shared-keys.js";
 import * as wire from "../wire.js";
 import { InlineValues, type Message } from "./inline-values.js";
 import type { VirtualClock } from "./virtual-clock.js";
@@ -16,6 +17,7 @@ export interface TaskHost {
   readonly signals: ReadonlyMap<string, string>;
   /** By message id. */
   readonly replies: Map<string, wire.Step>;
+  warn(message: string): void;
   startChild(parent: InlineTask, wait: wire.Wait): InlineTask;
 }
 
@@ -124,6 +126,7 @@ export class InlineTask {
   }
 
   #mayCancelAt(onCancel: wire.OnCancel): boolean {
+    if (onCancel === "ON_CANCEL_STRICT") return this.task.isCanceling === true;
     const isDue = onCancel === "ON_CANCEL_ALWAYS" || (onCancel === "ON_CANCEL_RAISE" && !this.wasToldOfCancel);
     return isDue && this.task.isCanceling === true && !this.#isCompensating;
   }
@@ -138,10 +141,21 @@ export class InlineTask {
     this.handlesCancel ||= onCancel !== undefined;
     // A replay must get the error that the handler has caught, to reach the later values.
     const isLast = () => [...this.values.steps.values()].findLast(({ source }) => source !== "canceled")?.name === name;
-    const { failure } = this.values.steps.get(name) ?? {};
-    if (this.values.isFinal(name) || (failure && !failure.hasPolicy && !isLast())) return;
-    if (this.#mayCancelAt(onCancel)) this.#tellOfCancel(name);
+    const { failure, value } = this.values.steps.get(name) ?? {};
+    this.#warnIfPostponed(onCancel);
+    if (this.values.isFinal(name)) return;
+    if (failure && !failure.hasPolicy && !isLast()) {
+      if (onCancel === "ON_CANCEL_STRICT" && this.task.isCanceling)
+        this.values.write({ name, value, failure, source: "failure", isHandled: true });
+    } else if (this.#mayCancelAt(onCancel)) this.#tellOfCancel(name);
     else if (!this.values.steps.has(name)) this.values.write({ name, source: "pending" });
+  }
+
+  #warnIfPostponed(onCancel: wire.OnCancel): void {
+    const mayPostpone = onCancel === "ON_CANCEL_ALWAYS" || onCancel === "ON_CANCEL_RAISE";
+    if (!(mayPostpone && this.task.isCanceling && !this.wasToldOfCancel && this.#isCompensating)) return;
+    const problem = `a canceled task of "${functionOf(this.task)}" continues with its steps, because its handler has caught an error`;
+    this.#host.warn(`${problem}; choose strict cancellation, and put compensations inside \`uncancelable\``);
   }
 
   #save({ name, value, failure: reported, retry, replyTo, order }: wire.SaveStep): void {

@@ -152,6 +152,10 @@ class TaskRunner implements Listener, Item {
     return this.#held.hasOrder;
   }
 
+  get hasStrictCancel(): boolean {
+    return this.#held.hasStrictCancel;
+  }
+
   get hasRecovery(): boolean {
     return this.#held.hasRecovery;
   }

@@ -14,4 +14,4 @@ export {
 export { currentJob, type Job } from "./job.js";
 export type { Around, Batch, BatchItem, DeadHook } from "./registry.js";
 export type { Alternative, Child, DurableSteps, StepOptions, WaitOptions, Winner } from "./step-types.js";
-export { type BatchHandler, type BatchOptions, type Handler, Worker, type WorkerOptions } from "./worker.js";
+export { type BatchHandler, type BatchOptions, type Handler, type Health, Worker, type WorkerOptions } from "./worker.js";

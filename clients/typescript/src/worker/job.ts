@@ -69,6 +69,8 @@ export interface Listener {
   readonly hasRecovery: boolean;
   /** Whether it has `step_order`. */
   readonly hasOrder: boolean;
+  /** Whether it has `strict_cancel`. */
+  readonly hasStrictCancel: boolean;
   /** Set by `inPlace`. */
   readonly isInline?: boolean;
   /** Replaces `Date.now` for sleeps. */
@@ -196,25 +198,29 @@ export class Attempt implements CurrentAttempt {
     this.#timeLimitMs = timeLimitMs;
     if (definition.options.handlesCancel && !this.#listener.hasRecovery)
       this.#warn("handlesCancel has no effect until all nodes are upgraded to cluster version 6");
+    else if (definition.options.handlesCancel === "strict" && !this.#listener.hasOrder)
+      this.#warn('handlesCancel: "strict" throws Canceled only once until all nodes are upgraded to cluster version 7');
+    let thrown: unknown;
     try {
       const value = await this.within(handler);
       const release = this.#durable?.journal.pendingRelease;
       if (release) throw release;
       return value;
     } catch (error) {
+      thrown = error;
       // The server archives the completion as a cancellation.
       if (error instanceof Canceled && this.#durable?.cancellation.wasThrown) return undefined;
       const unrecognized = this.#durable?.journal.errors.unrecognizedStep(error);
       if (unrecognized) await this.#durable?.steps.replayWithOriginalError(unrecognized);
       throw error;
     } finally {
-      if (this.#durable) await this.#close(this.#durable);
+      if (this.#durable) await this.#close(this.#durable, thrown);
     }
   }
 
-  async #close({ cancellation, journal }: Durable): Promise<void> {
+  async #close({ cancellation, journal }: Durable, thrown: unknown): Promise<void> {
     try {
-      if (cancellation.hasToldBranches) await cancellation.finish();
+      if (cancellation.wasThrown) await cancellation.finish(thrown);
     } finally {
       await journal.close();
     }
@@ -247,15 +253,18 @@ export class Attempt implements CurrentAttempt {
   }
 
   #openJournal(perform: NonNullable<Listener["step"]>): Durable {
-    const { hasRecovery, hasOrder, isInline = false, now = Date.now } = this.#listener;
+    const { hasRecovery, hasOrder, hasStrictCancel, isInline = false, now = Date.now } = this.#listener;
+    const rule = this.#definition?.options.handlesCancel;
     const journal = new Journal({
       task: this.task,
       perform,
       hasRecovery,
       hasOrder,
+      hasStrictCancel,
       isInline,
       maxPauseMs: (this.#timeLimitMs ?? Infinity) / 4,
-      handlesCancel: hasRecovery && this.#definition?.options.handlesCancel === true,
+      handlesCancel: hasRecovery && (rule === true || rule === "strict"),
+      isStrict: hasOrder && rule === "strict",
       fallbackMaxAttempts: this.fallback?.fallbackMaxAttempts,
       signal: this.#aborter.signal,
       stopping: this.job.stopping,

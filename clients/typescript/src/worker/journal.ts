@@ -30,10 +30,13 @@ export interface StepContext {
   perform(operation: StepOperation): Promise<wire.Answer>;
   hasRecovery: boolean;
   hasOrder: boolean;
+  hasStrictCancel: boolean;
   isInline: boolean;
   /** The longest wait for branches that may not exist. It must not exhaust the time limit. */
   maxPauseMs: number;
   handlesCancel: boolean;
+  /** Whether the strict rule of cancellation applies. */
+  isStrict: boolean;
   fallbackMaxAttempts: number | undefined;
   signal: AbortSignal;
   stopping: AbortSignal;
@@ -212,8 +215,8 @@ export class Journal {
   }
 
   /** Saves a value whose presence changes later runs. */
-  async mark(name: string): Promise<void> {
-    await this.hold(name, () => this.save({ name, value: toBase64("true"), isMarker: true }));
+  async mark(name: string, json = "true"): Promise<void> {
+    await this.hold(name, () => this.save({ name, value: toBase64(json), isMarker: true }));
   }
 
   /** Opens a wait without suspending the task. */
@@ -304,6 +307,8 @@ export class Journal {
   }
 
   async #sendWithCaught(operation: StepOperation, name: string, hasCaught: boolean): Promise<wire.Step[]> {
+    // Otherwise, such a server would postpone the cancellation.
+    if (this.context.isStrict && !this.context.hasStrictCancel) this.errors.protect();
     const caught = hasCaught ? this.errors.unreported : [];
     if (caught.some(({ failure }) => failure))
       this.context.warn(

@@ -1,11 +1,13 @@
 /** One run of a worker: starts the link thread and handles its messages. */
 
 import { setMaxListeners } from "node:events";
+import { clearInterval, setInterval } from "node:timers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isMainThread, Worker as Thread } from "node:worker_threads";
 import { Latch } from "../abort.js";
 import type { Client } from "../client.js";
 import { errorOf } from "../errors.js";
+import { NOT_RUNNING, PULSE_MS, Vitals } from "../link/health.js";
 import {
   CLEAN_UP_MS,
   DUPLICATE_SIGNAL_MS,
@@ -61,6 +63,7 @@ export class LinkThread implements WorkerContext {
   readonly #stopper = new AbortController();
   readonly #stopped = new Latch();
   readonly #slots: Slots;
+  readonly #vitals: Vitals;
   readonly #stepCalls = new Map<number, (answer: StepAnswer) => void>();
   readonly #hooks = new Set<Promise<void>>();
   readonly #handlesSignals: boolean;
@@ -75,7 +78,9 @@ export class LinkThread implements WorkerContext {
     setMaxListeners(0, this.stopping);
     const handlesSignals = setup.handlesSignals && isMainThread;
     this.#handlesSignals = handlesSignals;
-    this.#thread = startThread({ ...setup, handlesSignals });
+    this.#vitals = new Vitals(setup.concurrency);
+    this.#vitals.pulse();
+    this.#thread = startThread({ ...setup, handlesSignals, vitals: this.#vitals.memory });
     this.#slots = new Slots(this, setup);
     this.#thread.on("message", (message: ToProgram) => this.#onMessage(message));
     this.#thread.on("exit", () => this.#stopped.set());
@@ -85,7 +90,12 @@ export class LinkThread implements WorkerContext {
     this.ended = this.#untilEnd(handlesSignals ? SIGNALS : []);
   }
 
+  get problem(): string | undefined {
+    return this.#outcome ? NOT_RUNNING : this.#vitals.problem();
+  }
+
   send(message: ToLink): void {
+    if (message.kind === "abandoned") this.#vitals.setOccupiedSlots(message.counts.occupiedSlots);
     if (message.kind === "stop" || message.kind === "signal") this.#slots.isClosed = true;
     this.#thread.postMessage(message);
   }
@@ -142,7 +152,9 @@ export class LinkThread implements WorkerContext {
     const passOn = () => this.send({ kind: "signal" });
     for (const signal of signals) process.on(signal, passOn);
     if (this.#handlesSignals) active.workers++;
+    const pulse = setInterval(() => this.#vitals.pulse(), PULSE_MS).unref();
     await this.#stopped.promise;
+    clearInterval(pulse);
     this.#slots.isClosed = true;
     const { bySignal, error } = this.#outcome ?? { error: new Error("the worker thread exited unexpectedly") };
     for (const signal of signals) {

@@ -4,6 +4,8 @@ import type * as wire from "../wire.js";
 
 /** Marks the point at which a cancellation had reached all concurrent operations. */
 export const BRANCHES = "cancellation/branches";
+/** Marks a handler that compensates outside `uncancelable`; see lenient-cancel.ts. */
+export const UNPROTECTED = "cancellation/unprotected";
 
 /** One call of the job, until it returns to the handler. */
 export interface Operation {
@@ -74,11 +76,6 @@ export class Order {
     const number = last ? numberOf(last) : -1;
     const isCanceled = steps.slice(0, needed).some(({ source }) => source === "canceled");
     return { operation, number, at: isCanceled ? Math.max(number, this.cancelsAt) : number };
-  }
-
-  /** A wait that the cancellation has stopped must stay stopped in replays, although its value may arrive later. */
-  followsCancel(name: string): boolean {
-    return Number(this.#values.get(name)?.number) > this.cancelsAt;
   }
 
   /** The operation that returns next. It is never one that holds back a cancellation. */

@@ -6,11 +6,12 @@ import { describe, InvalidValue } from "../errors.js";
 import { parse } from "../json.js";
 import type { Logger } from "../log.js";
 import { fromBase64 } from "../platform.js";
-import { backoffOf } from "../requests.js";
+import { policyBackoffOf } from "../requests.js";
 import { type Task, taskOf } from "../responses.js";
 import { check } from "../schema.js";
 import type { AnyDefinition } from "../types.js";
 import * as wire from "../wire.js";
+import { warningsOf } from "./definition-warnings.js";
 import type { Attempt, Job } from "./job.js";
 import type { DurableSteps } from "./step-types.js";
 
@@ -62,8 +63,15 @@ export class Handlers {
   readonly #around: Around | undefined;
   readonly #onDead: DeadHook | undefined;
   readonly #timeLimitMs: number | undefined;
+  readonly #warn: (message: string) => void;
 
-  constructor(around: Around | undefined, onDead: DeadHook | undefined, timeLimit: Span | undefined) {
+  constructor(
+    around: Around | undefined,
+    onDead: DeadHook | undefined,
+    timeLimit: Span | undefined,
+    warn: (message: string) => void,
+  ) {
+    this.#warn = warn;
     this.#timeLimitMs = timeLimitOf(timeLimit);
     this.#onDead = onDead;
     this.#around = around;
@@ -75,12 +83,15 @@ export class Handlers {
     const { aliases = [], timeLimit, backoff, maxAttempts = 0 } = definition.options;
     const timeLimitMs = timeLimit === undefined ? this.#timeLimitMs : timeLimitOf(timeLimit);
     const fallbackMaxAttempts = Number.isSafeInteger(maxAttempts) && maxAttempts > 0 ? maxAttempts : undefined;
-    const fallback = backoff || maxAttempts ? { fallbackBackoff: backoff && backoffOf(backoff), fallbackMaxAttempts } : undefined;
+    const fallback =
+      backoff || maxAttempts ? { fallbackBackoff: policyBackoffOf(definition.options), fallbackMaxAttempts } : undefined;
     const registration = { definition, handler, timeLimitMs, batch, fallback };
+    const others = [...this.#byName.values()].map((each) => each.definition);
     for (const name of [definition.name, ...aliases]) {
       if (this.#byName.has(name)) throw new TypeError(`handle: ${name} already has a handler`);
       this.#byName.set(name, registration);
     }
+    for (const warning of warningsOf(definition, batch !== undefined, others)) this.#warn(warning);
   }
 
   /** The queues of all definitions. */

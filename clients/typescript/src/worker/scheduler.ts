@@ -5,11 +5,14 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import type * as wire from "../wire.js";
 import type { Journal } from "./journal.js";
 import type { Operation, Position } from "./order.js";
+import { endOfTurn } from "./turns.js";
 
 /** How long a replay waits for a name with an earlier value. */
 const PATIENCE_MS = { branches: 5000, inline: 1000, brief: 20 };
-/** The iterations of the event loop in which a branch can use its value undisturbed. */
-const BRANCH_TURNS = 3;
+/** The iterations of the event loop in which a branch can reach its next operation. */
+const BRANCH_ITERATIONS = 3;
+/** How long consecutive turns may block the event loop. */
+const SLICE_MS = 50;
 const MIN_POLL_S = 1;
 const MAX_POLL_S = 10;
 const POLLS_PER_TIMEOUT = 20;
@@ -46,11 +49,15 @@ export class Scheduler {
   #changedAt = now();
   #polledAt = now();
   #isPolling = false;
-  #isScheduled = false;
+  /** The iterations of the event loop until the next `#advance`; 0 if none is scheduled. */
+  #iterationsLeft = 0;
+  #isGivingTurns = false;
+  /** Whether the next turn must wait for `#advance`. */
+  #mustYield = false;
 
   constructor(journal: Journal) {
     this.#journal = journal;
-    journal.onChange = () => void this.#schedule();
+    journal.onChange = () => this.#schedule();
   }
 
   get waiters(): Waiter[] {
@@ -77,7 +84,7 @@ export class Scheduler {
 
   noteProgress(): void {
     this.#changedAt = now();
-    void this.#schedule();
+    this.#schedule();
   }
 
   /** Returns once the operations with earlier values have returned, and their branches have reached the next ones. */
@@ -111,23 +118,45 @@ export class Scheduler {
   async #park<Key>(parked: Map<Key, () => void>, key: Key): Promise<void> {
     await new Promise<void>((resolve) => {
       parked.set(key, resolve);
-      void this.#schedule();
+      this.#schedule();
     });
     if (this.#journal.halt) throw this.#journal.halt;
   }
 
-  /** Concurrent branches get to start their next step or wait first. */
-  async #schedule(): Promise<void> {
-    const { halt, isClosed, order } = this.#journal;
+  #schedule(): void {
+    const { halt, isClosed } = this.#journal;
     for (const timer of this.#timers.splice(0)) clearTimeout(timer);
     if (halt || isClosed) wake(this.#ready);
     if (halt) for (const parked of [this.#waiters, this.#idlers]) wake<unknown>(parked);
-    if (this.#isScheduled || this.#ready.size + this.#waiters.size + this.#idlers.size === 0) return;
+    if (this.#iterationsLeft === 0 && this.#ready.size + this.#waiters.size + this.#idlers.size > 0) void this.#advanceSoon();
+    if (this.#ready.size > 0 && !this.#isGivingTurns && !this.#mustYield) void this.#giveDueTurns();
+  }
 
-    this.#isScheduled = true;
-    for (let turns = order.hasBranches ? BRANCH_TURNS : 1; turns > 0; turns--) await nextTurn();
-    this.#isScheduled = false;
-    if (this.#journal.isOpen && this.#advance()) void this.#schedule();
+  /** Concurrent branches get to start their next step or wait first. */
+  async #advanceSoon(): Promise<void> {
+    this.#iterationsLeft = this.#journal.order.hasBranches ? BRANCH_ITERATIONS : 1;
+    for (; this.#iterationsLeft > 0; this.#iterationsLeft--) await nextTurn();
+    this.#mustYield = false;
+    if (this.#journal.isOpen && this.#advance()) this.#schedule();
+  }
+
+  /** Returns known values back to back. Turns that need patience or a poll are left to `#advance`. */
+  async #giveDueTurns(): Promise<void> {
+    const [journal, until] = [this.#journal, now() + SLICE_MS];
+    this.#isGivingTurns = true;
+    for (;;) {
+      this.#mustYield = !(await endOfTurn()) || now() > until;
+      const head = journal.isOpen && !this.#mustYield && journal.order.head;
+      if (!head || journal.order.expectsBefore(head.at) || !this.#knowsAllBefore(head.at)) break;
+      if (!wake(this.#ready, [head.operation])) break;
+      if (this.#iterationsLeft > 0) this.#iterationsLeft = BRANCH_ITERATIONS;
+    }
+    this.#isGivingTurns = false;
+  }
+
+  #knowsAllBefore(at: number): boolean {
+    const { horizon, operations } = this.#journal.order;
+    return at <= horizon || operations.size === 1;
   }
 
   /** Returns whether it has woken an operation. */
@@ -152,7 +181,7 @@ export class Scheduler {
     const { order } = this.#journal;
     if (!this.#ready.has(operation) || !this.#isQuietFor(this.patienceMs(at))) return false;
     order.skipBefore(at);
-    if (at <= order.horizon || order.operations.size === 1) return wake(this.#ready, [operation]);
+    if (this.#knowsAllBefore(at)) return wake(this.#ready, [operation]);
     if (!this.#isPolling) void this.#poll([]);
     return false;
   }
@@ -160,7 +189,7 @@ export class Scheduler {
   #isQuietFor(ms: number): boolean {
     if (this.#hasPassed(this.#changedAt + ms)) return true;
     // A test may have faked the timer.
-    if (this.#journal.context.isInline) void this.#schedule();
+    if (this.#journal.context.isInline) this.#schedule();
     return false;
   }
 

@@ -78,7 +78,9 @@ export class Slots {
     return this.#received + (free > 0 ? free - 1 + Math.max(1, ...this.#rules.map(missing)) : -this.#waiting);
   }
 
-  add({ firstId, firstIndex, tasks, cells = this.#cells, countsFailures, isOrdered, hasRecovery, hasOrder }: Delivery): void {
+  add(delivery: Delivery): void {
+    const { firstId, firstIndex, tasks, cells = this.#cells, countsFailures, isOrdered } = delivery;
+    const { hasRecovery, hasOrder, hasStrictCancel } = delivery;
     this.#received += tasks.length;
     this.#cells = cells;
     for (const [offset, task] of tasks.entries()) {
@@ -90,7 +92,7 @@ export class Slots {
       const batch = this.#filling.get(rule) ?? this.#open(rule, isOrdered);
       this.#byTask.set(id, batch);
       this.#waiting++;
-      if (batch.tasks.push({ id, task, cells, index, hasRecovery, hasOrder }) < (rule?.size ?? 1)) continue;
+      if (batch.tasks.push({ id, task, cells, index, hasRecovery, hasOrder, hasStrictCancel }) < (rule?.size ?? 1)) continue;
       this.#seal(batch);
       this.#due.add(batch);
     }

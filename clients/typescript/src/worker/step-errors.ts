@@ -110,7 +110,7 @@ export class ThrownErrors {
     return [...this.#unrecognized].find(([name, copy]) => !isExpected(copy) && isCause(name, copy))?.[0];
   }
 
-  /** Records that the handler compensates the latest errors inside `uncancelable`. */
+  /** Keeps the latest errors from postponing a cancellation. */
   protect(): void {
     for (const caught of this.#unreported.values()) caught.isProtected = true;
   }

@@ -105,7 +105,7 @@ export interface DurableSteps {
   start<Result>(name: string, child: Submission<Result>): Promise<Child<Result>>;
   /** Cancels the child of this name, and waits for its end. Returns false if it completed first. */
   cancelChild(name: string): Promise<boolean>;
-  /** Runs `work`, whose steps and waits don't throw `Canceled`. The next one after it does. */
+  /** Runs `work`, whose steps and waits begin even if the task is canceled. Put compensations and cleanup in it. */
   uncancelable<Value>(work: () => Value): Promise<Awaited<Value>>;
   /** Guards a code change: returns false if the task passed this point before the call was added. */
   patched(name: string): Promise<boolean>;

@@ -4,7 +4,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { milliseconds, seconds } from "../duration.js";
 import { Canceled, Dead, describe, RetryAfter, Suspended } from "../errors.js";
-import { backoffOf, checkNames, DEFAULT_ATTEMPTS, DEFAULT_BACKOFF } from "../requests.js";
+import { checkNames, DEFAULT_ATTEMPTS, DEFAULT_BACKOFF, policyBackoffOf, warnOfBackoff } from "../requests.js";
 import type { Schema } from "../schema.js";
 import * as wire from "../wire.js";
 import type { Cancellation } from "./cancellation.js";
@@ -50,10 +50,11 @@ function unrecognizedMarker(name: string): string {
   return `${name}/unrecognized`;
 }
 
-function retryOf({ maxAttempts = DEFAULT_ATTEMPTS, backoff }: StepOptions): wire.StepRetry {
+function retryOf(options: StepOptions): wire.StepRetry {
+  const { maxAttempts = DEFAULT_ATTEMPTS } = options;
   if (maxAttempts !== Infinity && !(Number.isSafeInteger(maxAttempts) && maxAttempts >= 1))
     throw new RangeError(`maxAttempts: must be an integer of at least 1, got ${maxAttempts}`);
-  return { maxAttempts: maxAttempts === Infinity ? 0 : maxAttempts, backoff: backoff ? backoffOf(backoff) : DEFAULT_BACKOFF };
+  return { maxAttempts: maxAttempts === Infinity ? 0 : maxAttempts, backoff: policyBackoffOf(options) ?? DEFAULT_BACKOFF };
 }
 
 function timeoutOf({ timeout }: StepOptions): number | undefined {
@@ -101,15 +102,14 @@ export class Steps {
 
   onCancel(defers = this.#scope.isUncancelable): wire.OnCancel {
     if (!this.#journal.context.handlesCancel) return undefined;
-    if (defers) return "ON_CANCEL_DEFER";
-    return this.#journal.context.hasOrder && !this.#cancellation.wasThrown ? "ON_CANCEL_ALWAYS" : "ON_CANCEL_RAISE";
+    return defers ? "ON_CANCEL_DEFER" : this.#cancellation.onCancel;
   }
 
   async uncancelable(work: () => unknown): Promise<unknown> {
     return scopes.run({ ...this.#scope, isUncancelable: true }, this.running ? work : () => this.#cancellation.protect(work));
   }
 
-  /** Runs one call of the job. A cancellation can stop it if it `begins` new work under that name. */
+  /** Runs one call of the job. The lenient rules of cancellation can refuse it if it `begins` new work under that name. */
   operate<Value>(
     operation: Operation & { begins?: string | false },
     work: (operation: Operation) => Promise<Value>,
@@ -118,9 +118,9 @@ export class Steps {
     // An abandoned function that retries in a loop must not block the event loop.
     if (running?.timeout?.error) return nextTurn().then(() => Promise.reject(running.timeout?.error));
     if (running || !this.#journal.context.hasOrder) return work(operation);
-    if (!operation.begins || !this.#cancellation.stopsNewWork || this.#scope.isUncancelable)
-      return this.#scheduler.run(operation, work);
-    return this.#cancellation.stop(operation.begins, operation);
+    const [{ begins }, { lenient }] = [operation, this.#cancellation];
+    if (begins && !this.#scope.isUncancelable && lenient?.mustRefuse(begins)) return lenient.refuse(begins, operation);
+    return this.#scheduler.run(operation, work);
   }
 
   forbidInStep(why: string): void {
@@ -175,7 +175,7 @@ export class Steps {
     return this.#write(`${name}/reply`, async () => {
       const replyTo = this.#journal.values.get(name)?.messageId;
       if (!replyTo) this.#journal.die(name, "`reply` needs the name under which a message was received");
-      await this.#publish(`${name}/reply`, value, { replyTo });
+      return this.#publish(`${name}/reply`, value, { replyTo });
     });
   }
 
@@ -192,9 +192,10 @@ export class Steps {
   }
 
   /** Runs an operation that saves a value without a function. */
-  #write<Value>(name: string, work: () => Promise<Value>): Promise<Value> {
+  #write<Value>(name: string, work: () => Promise<Value | Canceled>): Promise<Value> {
     return this.operate({ names: [name] }, async (operation) => {
       const value = await this.#journal.hold(name, work);
+      if (value instanceof Canceled) return this.#cancellation.deliver(operation, value);
       // Such a patch was saved later than the values that follow it in the code.
       if (value !== false) await this.#scheduler.turn(operation);
       return value;
@@ -221,16 +222,20 @@ export class Steps {
     return this.#journal.values.get(unrecognizedMarker(name))?.source === "worker";
   }
 
-  async #publish(name: string, value: unknown, fields: Partial<wire.SaveStep>): Promise<void> {
+  async #publish(name: string, value: unknown, fields: Partial<wire.SaveStep>): Promise<Canceled | undefined> {
     const journal = this.#journal;
     journal.requireRecovery(name, "`publish`");
     this.reserve(name);
     if (this.#mustRun(name)) {
       const encoded = await encodeStep(journal, name, value ?? null);
-      await journal.begin(name, this.onCancel(true), true);
-      await this.#save({ ...fields, name, value: encoded });
+      const isCancelable = journal.context.isStrict && !this.running;
+      await journal.begin(name, isCancelable ? this.onCancel() : this.onCancel(true), !isCancelable);
+      if (this.#mustRun(name)) await this.#save({ ...fields, name, value: encoded });
     }
-    await decodeStep(journal, journal.values.get(name) as wire.Step, "worker");
+    const step = journal.values.get(name) as wire.Step;
+    if (step.source === "canceled") return new Canceled(`step ${name}: the task was canceled`);
+    await decodeStep(journal, step, "worker");
+    return undefined;
   }
 
   #callOf(name: string, work: StepCall["work"], options: StepOptions & { schema?: Schema }): StepCall {
@@ -242,6 +247,7 @@ export class Steps {
     if (options.maxAttempts === undefined && options.backoff === undefined && options.timeout === undefined) return call;
     this.#journal.requireRecovery(name, "a step's retry policy");
     this.forbidInStep("a step with a retry policy cannot run inside a step; move it into the handler");
+    warnOfBackoff(options.backoff, this.#journal.context.warn);
     try {
       return { ...call, retry: retryOf(options), timeoutMs: timeoutOf(options) };
     } catch (error) {

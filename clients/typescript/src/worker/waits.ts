@@ -68,7 +68,7 @@ export class Waits {
     journal.requireRecovery(name, "`start`");
     const events: Named[] = [[name, submission]];
     this.#addChildren(events);
-    const isNew = !journal.has(name) || this.#wasNeverSubmitted(name);
+    const isNew = this.#cancellation.lenient?.isNewChild(name);
     await this.#steps.operate({ names: [name], begins: isNew && name }, async (operation) => {
       operation.names = [];
       const [wait] = await this.#prepare(name, events, false);
@@ -139,9 +139,7 @@ export class Waits {
   }
 
   async #all(subject: string, events: Named[], isExclusive: boolean): Promise<unknown[]> {
-    const isNew = ([name, event]: Named) =>
-      !("cancelChild" in Object(event)) &&
-      (!this.#journal.isFinal(name) || this.#wasNeverSubmitted(name) || this.#journal.order.followsCancel(name));
+    const isNew = ([name, event]: Named) => !("cancelChild" in Object(event)) && this.#cancellation.lenient?.isNewWait(name);
     this.#addChildren(events);
     return this.#steps.operate(
       { names: events.map(([name]) => name), begins: events.some(isNew) && subject },
@@ -150,12 +148,6 @@ export class Waits {
         return this.#valuesOf(operation, subject, events);
       },
     );
-  }
-
-  /** `cancelChild` gives a value even to a child that the task's cancellation has stopped. */
-  #wasNeverSubmitted(name: string): boolean {
-    const step = this.#journal.values.get(name);
-    return step?.source === "child" && !step.childUuid;
   }
 
   #prepare(subject: string, events: Named[], isExclusive: boolean): Promise<wire.Wait[]> {

@@ -3,6 +3,7 @@
 import { hostname } from "node:os";
 import type { Client } from "../client.js";
 import { MAX_TIMER_MS, milliseconds, type Span, seconds } from "../duration.js";
+import { NOT_RUNNING } from "../link/health.js";
 import { MAX_HELD, type Setup } from "../link/messages.js";
 import { checkNames } from "../requests.js";
 import type { TaskDefinition } from "../types.js";
@@ -28,6 +29,9 @@ export type BatchHandler<Args, Returned = void> = (
 type BatchEntry<Returned> = Awaitable<Returned | Error> | PromiseSettledResult<Returned>;
 
 type Awaitable<Value> = Value | PromiseLike<Value>;
+
+/** The result of `worker.health()`. */
+export type Health = { readonly ok: true; readonly problem?: undefined } | { readonly ok: false; readonly problem: string };
 
 /** When a batch starts. */
 export interface BatchOptions {
@@ -70,9 +74,27 @@ export interface WorkerOptions {
   around?: Around;
   /** Called after a task's final failure, once the server has confirmed it. It is not called if the worker crashes. */
   onDead?: DeadHook;
+  /**
+   * While it runs, it responds to any GET request on this port with its `health`: 200, or 503 and the problem. It does
+   * so even while the event loop is blocked. 0 selects a free port, which is logged. Default: none.
+   */
+  healthPort?: number;
+  /** The address on which `healthPort` listens. Default: all interfaces. */
+  healthHost?: string;
 }
 
-const OPTIONS = "concurrency prefetch timeLimit maxAbandoned queues queueWeights lease grace name around onDead".split(" ");
+const OPTIONS =
+  "concurrency prefetch timeLimit maxAbandoned queues queueWeights lease grace name around onDead healthPort healthHost".split(
+    " ",
+  );
+
+function healthAddressOf({ healthPort: port, healthHost: host }: WorkerOptions): Setup["healthAddress"] {
+  if (port === undefined) return undefined;
+  if (!Number.isInteger(port) || port < 0 || port > 65_535)
+    throw new RangeError(`healthPort: must be an integer from 0 to 65,535, got ${describe(port)}`);
+  if (host !== undefined && typeof host !== "string") throw new TypeError(`healthHost: must be a string, got ${describe(host)}`);
+  return { port, host };
+}
 
 /**
  * Runs handlers in the application's event loop. A separate thread maintains the connection and the leases, so a
@@ -84,6 +106,7 @@ export class Worker {
   /** @internal */
   readonly handlers: Handlers;
   readonly #setup: Pick<Setup, "name" | "concurrency" | "maxAbandoned" | "leaseS" | "graceMs" | "instance" | "queueWeights">;
+  readonly #healthAddress: Setup["healthAddress"];
   readonly #prefetch: number | "auto";
   readonly #queues: readonly string[] | undefined;
   #thread: LinkThread | undefined;
@@ -105,9 +128,11 @@ export class Worker {
     const [leaseS, graceMs] = [seconds("lease", lease), Math.min(milliseconds("grace", grace), MAX_TIMER_MS)];
     if (leaseS === 0) throw new RangeError("lease: must be greater than zero");
     this.client = client;
-    this.handlers = new Handlers(options.around, options.onDead, options.timeLimit);
+    this.handlers = new Handlers(options.around, options.onDead, options.timeLimit, client.connection.warn);
     const queueWeights = Object.keys(options.queueWeights ?? {}).length > 0 ? { ...options.queueWeights } : undefined;
     this.#setup = { name, queueWeights, concurrency, maxAbandoned, leaseS, graceMs, instance: crypto.randomUUID() };
+    this.#healthAddress = healthAddressOf(options);
+    if (options.healthHost && !this.#healthAddress) client.connection.warn("healthHost has no effect without healthPort");
     this.#prefetch = prefetch;
     this.#queues = options.queues && [options.queues].flat();
   }
@@ -144,7 +169,7 @@ export class Worker {
    * unfinished tasks. A second Ctrl-C ends the wait.
    *
    * It keeps retrying while the server is unreachable or doesn't know its token. It throws if the server rejects its
-   * options or denies access to its queues at startup.
+   * options or denies access to its queues at startup, or if it cannot listen on `healthPort`.
    */
   async run({ signal }: { signal?: AbortSignal } = {}): Promise<void> {
     if (this.#thread) throw new TypeError("run: the worker is already running");
@@ -157,6 +182,7 @@ export class Worker {
       queues: [...(this.#queues ?? this.handlers.queues())],
       prefetch: this.#prefetch === "auto" && this.handlers.batchRules().some(Boolean) ? 0 : this.#prefetch,
       handlesSignals: !signal,
+      healthAddress: this.#healthAddress,
       largestBatch: Math.max(...this.handlers.batchRules().map((rule) => rule?.size ?? 1)),
     });
     const stop = () => thread.send({ kind: "stop", hurry: false });
@@ -168,6 +194,15 @@ export class Worker {
       signal?.removeEventListener("abort", stop);
       this.#thread = undefined;
     }
+  }
+
+  /**
+   * Reports whether the worker is running and able to run tasks. It fails if the event loop has been blocked for 30
+   * seconds, or if abandoned handlers occupy all slots, but not during a server outage or a graceful shutdown.
+   */
+  health(): Health {
+    const problem = this.#thread ? this.#thread.problem : NOT_RUNNING;
+    return problem ? { ok: false, problem } : { ok: true };
   }
 
   /** Stops the worker as a signal does, and waits until it has stopped. With `now`, there is no grace period. */

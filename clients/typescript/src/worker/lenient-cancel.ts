@@ -1,0 +1,129 @@
+/**
+ * The rules of `handlesCancel: true`, under which a handler may compensate outside `uncancelable`. The worker must then
+ * guess which steps are compensations; see docs/design/step-order.md. The strict rule needs none of this.
+ */
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import { Canceled, IS_INSTANCE, Suspended } from "../errors.js";
+import { jsonOrText } from "../responses.js";
+import * as wire from "../wire.js";
+import { type Journal, tolerateSuspensions } from "./journal.js";
+import { BRANCHES, type Operation, UNPROTECTED } from "./order.js";
+import type { Scheduler } from "./scheduler.js";
+
+/** Is set in the code that follows a test such as `error instanceof Canceled`. */
+const catchers = new AsyncLocalStorage<LenientCancel>();
+
+/** An operation that did not begin, although it may have been a compensation. */
+interface Refusal {
+  name: string;
+  error: Canceled;
+  /** Whether its caller has caught the cancellation. */
+  isAware: boolean;
+  /** The number of operations that had received the cancellation by then. */
+  round: number;
+}
+
+export class LenientCancel {
+  readonly #journal: Journal;
+  readonly #scheduler: Scheduler;
+  readonly #refusals: Refusal[] = [];
+  /** The operations that stay refused although the handler compensates outside `uncancelable`. */
+  #forward: Set<unknown> | undefined;
+  #deliveries = 0;
+  /** Whether the handler has entered `uncancelable` since it was told. */
+  #isProtected = false;
+  #hasWarned = false;
+
+  constructor(journal: Journal, scheduler: Scheduler) {
+    this.#journal = journal;
+    this.#scheduler = scheduler;
+  }
+
+  get onCancel(): wire.OnCancel {
+    return this.#journal.context.hasOrder && this.#deliveries === 0 ? "ON_CANCEL_ALWAYS" : "ON_CANCEL_RAISE";
+  }
+
+  get hasToldBranches(): boolean {
+    return this.#deliveries > 0 && this.#journal.has(BRANCHES);
+  }
+
+  noteDelivery(error: Canceled): void {
+    this.#deliveries++;
+    if (this.hasToldBranches) Object.defineProperty(error, IS_INSTANCE, { value: () => catchers.enterWith(this) });
+  }
+
+  enterUncancelable(): void {
+    this.#isProtected ||= this.#deliveries > 0;
+    if (this.#journal.order.operations.size > 0) this.#journal.errors.protect();
+  }
+
+  /** A wait that the cancellation has stopped must stay stopped in replays, although its value may arrive later. */
+  isNewWait(name: string): boolean {
+    const { values, order } = this.#journal;
+    return !this.#journal.isFinal(name) || this.#wasNeverSubmitted(name) || Number(values.get(name)?.number) > order.cancelsAt;
+  }
+
+  isNewChild(name: string): boolean {
+    return !this.#journal.has(name) || this.#wasNeverSubmitted(name);
+  }
+
+  /** `cancelChild` gives a value even to a child that the task's cancellation has stopped. */
+  #wasNeverSubmitted(name: string): boolean {
+    const step = this.#journal.values.get(name);
+    return step?.source === "child" && !step.childUuid;
+  }
+
+  /** Whether new work outside `uncancelable` must not begin. Its branch may have been behind a semaphore. */
+  mustRefuse(name: string): boolean {
+    if (!this.hasToldBranches || this.#journal.halt) return false;
+    const marker = this.#journal.values.get(UNPROTECTED);
+    if (!marker) return true;
+    this.#forward ??= new Set([jsonOrText(marker.value)].flat());
+    return this.#forward.delete(name);
+  }
+
+  async refuse(name: string, { names }: Operation): Promise<never> {
+    for (const each of names) this.#journal.markUsed(each);
+    const error = new Canceled(`step ${name}: the task was canceled`);
+    this.#refusals.push({ name, error, isAware: catchers.getStore() === this, round: this.#deliveries });
+    // The handler may retry its compensation in a loop.
+    if (this.#refusals.length > wire.MAX_STEPS) await this.#restartUnprotected([]);
+    if (this.#isProtected) this.#warn(name);
+    this.#scheduler.noteProgress();
+    tolerateSuspensions();
+    const value = names.map(() => ({ status: "rejected", reason: error }));
+    throw Object.defineProperty(error, "outcomes", { value, enumerable: false });
+  }
+
+  /** Follows the end of the handler, which may have `thrown` an error, and of its branches. */
+  async finish(thrown: unknown): Promise<void> {
+    const [first] = this.#refusals;
+    if (!first) return;
+    if (this.#isProtected || this.#journal.has(UNPROTECTED)) this.#warn(first.name);
+    else await this.#restartUnprotected(this.#queuedWork(thrown));
+  }
+
+  /**
+   * Returns the refused operations of branches that were behind a semaphore. The evidence is one error that has both
+   * reached a `catch` and freed a permit. Without it, any of them may be a compensation, such as one in a `finally`.
+   */
+  #queuedWork(thrown: unknown): string[] {
+    const unaware = this.#refusals.filter(({ isAware }) => !isAware);
+    const caughtIn = new Set(this.#refusals.filter(({ isAware }) => isAware).map(({ round }) => round));
+    const hasQueue = unaware.some(({ round }) => caughtIn.has(round)) && !unaware.some(({ error }) => error === thrown);
+    return hasQueue ? unaware.map(({ name }) => name) : [];
+  }
+
+  async #restartUnprotected(forward: string[]): Promise<never> {
+    const json = JSON.stringify(forward);
+    await this.#journal.mark(UNPROTECTED, Buffer.byteLength(json) <= wire.MAX_VALUE_BYTES ? json : undefined);
+    throw this.#journal.stop(new Suspended("the handler compensates outside `uncancelable`; rethrow this error"));
+  }
+
+  #warn(name: string): void {
+    const hint = "if it is a compensation, move it into `uncancelable`";
+    if (!this.#hasWarned) this.#journal.context.warn(`step ${name} did not begin, because the task was canceled; ${hint}`);
+    this.#hasWarned = true;
+  }
+}
