@@ -49,7 +49,13 @@ fn responses_in_json_have_every_field() {
     );
     let tasks = || vec![Task::default()];
     let with_tasks = format!(r#"{{"tasks":[{EMPTY_TASK}]}}"#);
-    assert_eq!(json(&SubmitTasksResponse { tasks: tasks() }), with_tasks);
+    assert_eq!(
+        json(&SubmitTasksResponse {
+            tasks: tasks(),
+            ..Default::default()
+        }),
+        with_tasks
+    );
     assert_eq!(
         json(&GetNextTasksResponse {
             tasks: tasks(),

@@ -16,6 +16,7 @@ CAPABILITIES = {
     "handler_reports",
     "step_order",
     "abandoned_handlers",
+    "strict_cancel",
 }
 """What a row may need of the server. Servers before 0.3.0 announce none of them."""
 

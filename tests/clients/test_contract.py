@@ -5,10 +5,12 @@ from pathlib import Path
 import pytest
 import rows_batches
 import rows_calls
+import rows_cancellation
 import rows_faults
 import rows_handlers
 import rows_limits
 import rows_lookups
+import rows_options
 import rows_policy
 import rows_prefetch
 import rows_rejections
@@ -37,6 +39,8 @@ MODULES = [
     rows_lookups,
     rows_handlers,
     rows_step_order,
+    rows_cancellation,
+    rows_options,
 ]
 ROWS = [row for module in MODULES for name, row in vars(module).items() if name.startswith("row_")]
 # The quick tier has neither Go nor Node.js.
@@ -98,6 +102,7 @@ POLLING_ROWS = [
     rows_handlers.row_92_holds_end_when_their_worker_exits,
     rows_handlers.row_93_a_kill_during_a_shutdown_makes_no_suspects,
     rows_handlers.row_94_a_task_whose_delivery_outlasts_its_lease_does_not_start,
+    rows_cancellation.row_95_the_released_rule_warns_when_it_postpones_a_cancellation,
 ]
 
 

@@ -16,7 +16,7 @@ from servers import Server
 from step_model import in_process
 from step_model.driver import Driver
 from step_model.faults import Crash, Deploy, LostLease, Shutdown, TimeLimit
-from step_model.generator import generate
+from step_model.generator import CANCEL_HANDLERS, generate
 from step_model.run import Run, boundaries, check, suspensions
 from step_model.scheduling import Limits, OrderingKeys
 
@@ -24,21 +24,30 @@ pytestmark = [pytest.mark.slow, pytest.mark.skipif(IS_RELEASED_SERVER, reason="o
 
 SEEDS = range(*map(int, os.environ.get("CORNDOGS_TEST_SEEDS", f"{SEED}..{SEED + 1}").split("..")))
 RELEASED = os.environ.get("CORNDOGS_TEST_OPERATIONS") == "released"
+CANCEL_RULE = os.environ.get("CORNDOGS_TEST_CANCEL", "released" if "strict_cancel" in MISSING_CAPABILITIES else "both")
 CASES = [(client, seed) for seed in SEEDS for client in ADAPTERS]
 DRIVERS = [Driver, LostLease, TimeLimit, Crash, Shutdown, Deploy] + ([] if RELEASED else [Limits, OrderingKeys])
 PROGRAMS_PER_SEED = 100
 EXHAUSTIVE, SAMPLED = 2, 10
 
 
+def numbers(seed):
+    return range(seed * PROGRAMS_PER_SEED, (seed + 1) * PROGRAMS_PER_SEED)
+
+
+def is_strict(number):
+    return number // 4 % 2 == 0 if CANCEL_RULE == "both" else CANCEL_RULE == "strict"
+
+
 def programs(client, seed, **options):
     options |= {"released": RELEASED, "catches_timeouts": client in ("go", "rust")}
-    return [generate(seed * PROGRAMS_PER_SEED + number, **options) for number in range(PROGRAMS_PER_SEED)]
+    return [generate(number, strict=is_strict(number), **options) for number in numbers(seed)]
 
 
 def variants(program, driver):
     """Returns a run for each boundary at which the driver can strike."""
     points = boundaries(program)
-    cancels = [point for point in points if point[1] == 0] if program.function == "cancelable" else []
+    cancels = [point for point in points if point[1] == 0] if program.function in CANCEL_HANDLERS else []
     if driver in (Driver, Limits, OrderingKeys):
         return [Run(program, point, True) for point in cancels and cancels + suspensions(program)] or [Run(program)]
     return [Run(program, point) for point in points] + [Run(program, point, True) for point in cancels if driver is Crash]
@@ -79,15 +88,14 @@ def test_in_process_mode_has_the_same_outcomes(client, seed, tmp_path):
         no_server.bind(("127.0.0.1", 0))
         adapter = trial.adapter(f"127.0.0.1:{no_server.getsockname()[1]}")
         for program in programs(client, seed, max_attempts=1):
-            for point in [None, *(suspensions(program) if program.function == "cancelable" else [])]:
+            for point in [None, *(suspensions(program) if program.function in CANCEL_HANDLERS else [])]:
                 for replay in (False, True):
                     runs.append(in_process.execute(adapter, Run(program, point, bool(point), requeues=False), replay))
     check(runs)
 
 
 def branch_programs(client, seed):
-    numbers = range(seed * PROGRAMS_PER_SEED, (seed + 1) * PROGRAMS_PER_SEED)
-    return [branch_generator.generate(number, keeps_order=client != "go") for number in numbers]
+    return [branch_generator.generate(number, client != "go", is_strict(number)) for number in numbers(seed)]
 
 
 @pytest.mark.skipif("step_order" in MISSING_CAPABILITIES, reason="optional: needs step_order")

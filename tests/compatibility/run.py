@@ -97,6 +97,7 @@ def old_server(release: Release, results: Results) -> None:
     protocol = (release.tree.root / "proto/corndogs/v1alpha1/corndogs.proto").read_text(encoding="utf-8")
     variables = {"CORNDOGS_TEST_SERVER": "" if "string capabilities" in protocol else "released"}
     messages = {"handler_reports": "HandlerReport", "step_order": "StepPoll", "abandoned_handlers": "AbandonedHandlers"}
+    messages["strict_cancel"] = messages["abandoned_handlers"]
     variables["CORNDOGS_TEST_SERVER_LACKS"] = " ".join(name for name in messages if messages[name] not in protocol)
     run_pytest(results, CURRENT, "tests/clients", server=release.binary, worker=current_binary(), **variables)
 

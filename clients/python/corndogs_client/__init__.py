@@ -3,6 +3,7 @@
 from . import _fork  # noqa: F401  # Before grpc.
 from ._app.timeline import CancelAt, MessageAt, SignalAt
 from ._runtime.job_context import current_batch, current_job
+from ._worker.health import Health
 from .app import App
 from .batch import BatchFunction
 from .client import Client
@@ -73,6 +74,7 @@ __all__ = [
     "Done",
     "FailedPrecondition",
     "Gather",
+    "Health",
     "InvalidArgument",
     "Job",
     "LeaseLost",

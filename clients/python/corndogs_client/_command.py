@@ -8,19 +8,23 @@ import logging
 import math
 import os
 import sys
+import tempfile
 import threading
 import traceback
 from collections.abc import Callable, Sequence
 from datetime import timedelta
+from pathlib import Path
 
 from . import errors
 from ._app.loader import AppNotFound, load
 from ._app.schedule_sync import put
+from ._processes import health_reports
 from ._processes.pool import PoolOptions, ProcessPool
 from ._processes.supervisor import CHANGED, REFUSED, FileWatcher, ParentWatcher, own_command, supervise
 from ._processes.task_process import TaskProcess
 from ._runtime import event_loops, logs, sentry
 from ._runtime.job_context import running
+from ._worker import health
 from ._worker.abandoned import DEFAULT_MAX_ABANDONED
 from .app import App
 from .worker import Worker
@@ -92,6 +96,12 @@ def add_worker_options(parser: argparse.ArgumentParser) -> None:
         help="graceful shutdown period: how long running tasks may continue after a signal (default: 20)",
     )
     parser.add_argument(
+        "--health-port",
+        type=_listen_address,
+        metavar="[HOST:]PORT",
+        help="serve a health check for liveness probes over HTTP, which fails if the worker is stuck (default host: all)",
+    )
+    parser.add_argument(
         "--reload", action="store_true", help="restart the worker when the code changes (for development)"
     )
     _add_process_options(parser)
@@ -119,6 +129,7 @@ def _add_process_options(parser: argparse.ArgumentParser) -> None:
     group.add_argument("--parent", type=int, help=argparse.SUPPRESS)
     group.add_argument("--lifeline", type=int, help=argparse.SUPPRESS)
     group.add_argument("--channel", type=int, help=argparse.SUPPRESS)
+    group.add_argument("--health-file", help=argparse.SUPPRESS)
 
 
 def _pool_options(options: argparse.Namespace, command: Sequence[str]) -> PoolOptions | None:
@@ -148,11 +159,30 @@ def run_worker(
     workers = 1 if pool else options.processes or 1
     if options.lifeline is None and options.parent is None and (workers > 1 or options.reload):
         logs.log_to_stderr(with_others=True)
-        sys.exit(supervise(command, workers, options.reload))
+        sys.exit(_supervise(command, workers, options))
     code = _work(options, load_app, pool)
     if running:
         _exit_now(code)
     sys.exit(code)
+
+
+def _supervise(command: Sequence[str], workers: int, options: argparse.Namespace) -> int:
+    if options.health_port is None:
+        return supervise([command] * workers, options.reload)
+    with tempfile.TemporaryDirectory(prefix="corndogs-health-") as directory:
+        files = [Path(directory, str(number)) for number in range(workers)]
+        try:
+            _serve_health(options.health_port, lambda: health_reports.read(files))
+        except OSError as error:
+            return _report_rejection(error)
+        return supervise([[*command, "--health-file", str(file)] for file in files], options.reload)
+
+
+def _serve_health(address: tuple[str, int], check: Callable[[], health.Health]) -> None:
+    try:
+        health.serve(address, check)
+    except OSError as error:
+        raise OSError(f"--health-port: cannot listen on port {address[1]}: {error.strerror}") from None
 
 
 def _exit_now(code: int) -> None:
@@ -199,6 +229,10 @@ def _work(options: argparse.Namespace, load_app: Callable[[], App], pool: PoolOp
             grace=timedelta(seconds=options.grace),
             queue_weights=dict(options.queue_weight),
         )
+        if options.health_file is not None:
+            health_reports.write_periodically(options.health_file, worker.health)
+        elif options.health_port is not None:
+            _serve_health(options.health_port, worker.health)
     except (ValueError, OSError) as error:
         return _report_rejection(error)
     if options.parent is not None:
@@ -279,6 +313,11 @@ def _count(text: str, least: int = 1, most: int = _MAX_COUNT) -> int:
     if not text.isdecimal() or not least <= int(text) <= most:
         raise argparse.ArgumentTypeError(f"must be a number from {least} to {most}, got {text!r}")
     return int(text)
+
+
+def _listen_address(text: str) -> tuple[str, int]:
+    host, _, port = text.rpartition(":")
+    return host.strip("[]"), _count(port, most=65_535)
 
 
 def _prefetch(text: str) -> int | str:

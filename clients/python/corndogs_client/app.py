@@ -6,8 +6,8 @@ import logging
 import os
 import ssl
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -16,6 +16,7 @@ from types import EllipsisType
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, cast, overload
 from uuid import UUID
 
+from ._app.contexts import Context
 from ._app.function_handler import FunctionHandler
 from ._app.in_place import AsyncInPlace, InPlace
 from ._app.registry import Registry
@@ -27,6 +28,7 @@ from ._protocol.wire import FUNCTION
 from ._runtime import event_loops
 from ._runtime.job_context import is_working
 from ._serialization.values import AppValues
+from ._steps.journal import HandlesCancel
 from ._transport import node_addresses
 from ._worker.abandoned import DEFAULT_MAX_ABANDONED
 from .batch import BatchFunction, BatchOptions, check_options, for_one_item
@@ -76,8 +78,11 @@ class App(Registry, TaskCalls):
     CORNDOGS_TLS_CA; without an address, the app connects to localhost. No connection is opened before the first call.
 
     `around` is called for each task and returns the context manager in which the task's function runs, such as Flask's
-    `app_context`. `retry_for` is how long a call is retried while no node responds; web requests may need a short
-    value. Workers retry for at least 60 seconds.
+    `app_context` or a database session. `lifespan` returns one that each worker process enters once, for example to
+    open a connection pool; its value is `app.state`. Both may be async or ordinary context managers.
+
+    `retry_for` is how long a call is retried while no node responds; web requests may need a short value. Workers retry
+    for at least 60 seconds.
 
     `on_submit` receives each task that a task function builds, and may return a replacement. A worker calls `on_dead`,
     which may be a coroutine function, after the server has confirmed that a failure on that worker made a task dead.
@@ -92,7 +97,8 @@ class App(Registry, TaskCalls):
         *,
         token_file: str | Path | None = None,
         tls_ca: str | Path | None = None,
-        around: Callable[[], AbstractContextManager[Any]] = contextlib.nullcontext,
+        around: Context = contextlib.nullcontext,
+        lifespan: Context | None = None,
         retry_for: timedelta = _PATIENCE,
         on_submit: Callable[[Submit], Submit | None] | None = None,
         on_dead: Callable[[Task, TaskFailed], object] | None = None,
@@ -102,7 +108,7 @@ class App(Registry, TaskCalls):
             raise ValueError(f'name: must be a string, as in App("shop"), got {name!r}')
         scalars.check_duration("retry_for", retry_for)
         scalars.check_time_limit(time_limit)
-        super().__init__(name, around)
+        super().__init__(name, around, lifespan)
         self._time_limit = time_limit
         self.on_submit = on_submit
         self.on_dead = on_dead
@@ -126,6 +132,17 @@ class App(Registry, TaskCalls):
     def __repr__(self) -> str:
         return f"<App {self.name}>"
 
+    def lifespan(self, _: object = None) -> AbstractAsyncContextManager[Any]:
+        """Opens the app's lifespan outside a worker, unless it is open already. It ignores its argument, so that
+        `FastAPI(lifespan=app.lifespan)` works.
+        """
+        return _without_value(self._lifespan.open())
+
+    @property
+    def state(self) -> Any:
+        """The value that the app's lifespan has yielded."""
+        return self._lifespan.state
+
     @overload
     def task(self, function: Callable[P, R]) -> TaskFunction[P, R]: ...
 
@@ -138,6 +155,7 @@ class App(Registry, TaskCalls):
         aliases: Sequence[str] = (),
         unique: str | Callable[..., str] = "",
         unique_mode: Literal["keep", "replace", "debounce"] = "keep",
+        shares_key: bool = False,
         labels: Labels = (),
         max_attempts: int | None = None,
         backoff: RetryBackoff | None = DEFAULT_BACKOFF,
@@ -146,7 +164,7 @@ class App(Registry, TaskCalls):
         keep_result: bool = False,
         time_limit: timedelta | EllipsisType | None = ...,
         costs: Costs | None = None,
-        handles_cancel: bool = False,
+        handles_cancel: HandlesCancel = False,
     ) -> Callable[[Callable[P, R]], TaskFunction[P, R]]: ...
 
     def task(
@@ -158,6 +176,7 @@ class App(Registry, TaskCalls):
         aliases: Sequence[str] = (),
         unique: str | Callable[..., str] = "",
         unique_mode: Literal["keep", "replace", "debounce"] = "keep",
+        shares_key: bool = False,
         labels: Labels = (),
         max_attempts: int | None = None,
         backoff: RetryBackoff | None = DEFAULT_BACKOFF,
@@ -166,15 +185,17 @@ class App(Registry, TaskCalls):
         keep_result: bool = False,
         time_limit: timedelta | EllipsisType | None = ...,
         costs: Costs | None = None,
-        handles_cancel: bool = False,
+        handles_cancel: HandlesCancel = False,
     ) -> Any:
         """Registers a function as a task.
 
         Its tasks are submitted to `queue` (default: the app's name) under `name` (default: the function's name). After
         renaming a function, list the old name in `aliases` for as long as queued tasks may still use it.
 
-        `unique` is a key that only one live task may have: a template such as "order-{order}", or a function that takes
-        the same arguments. `labels` are copied to the task's metadata, for per-customer limits and for searches: either
+        `unique` is a key that only one live task of the queue may have: a template such as "charge-{order}", or a
+        function that takes the same arguments. Set `shares_key` if other functions use the same keys on purpose.
+
+        `labels` are copied to the task's metadata, for per-customer limits and for searches: either
         a list of argument names, or a mapping from label names to functions of the arguments.
 
         An attempt fails if it exceeds `time_limit`: a coroutine is cancelled, and an ordinary function is notified
@@ -182,11 +203,14 @@ class App(Registry, TaskCalls):
         such as {"tokens": 2000}, or a function that computes it and whose parameters name the task arguments it needs.
 
         The time limit defaults to the worker's, and then the app's; None disables it. Each saved durable step restarts
-        it. With `handles_cancel`, canceling the task raises Canceled from the function's next step or wait, so that it
-        can compensate. See Submit for the other options.
+        it. With `handles_cancel="strict"`, canceling the task raises Canceled from every later step or wait outside
+        `job.uncancelable()`, so that the function can compensate; True selects the rules of earlier versions. See
+        Submit for the other options.
         """
         own_limit = None if isinstance(time_limit, EllipsisType) else time_limit
         scalars.check_time_limit(own_limit)
+        if isinstance(handles_cancel, str) and handles_cancel not in ("strict", ""):
+            log.warning('handles_cancel=%r is treated as True; did you mean "strict"?', handles_cancel)
         options = Submit(
             queue or self.name,
             unique_mode=unique_mode,
@@ -200,7 +224,7 @@ class App(Registry, TaskCalls):
         def define(function: Callable[..., Any]) -> TaskFunction[Any, Any]:
             known = kind_of(function)(self, function, name, aliases, unique, labels, options, costs)
             known.time_limit, known._inherits_time_limit = own_limit, time_limit is ...
-            known.handles_cancel = handles_cancel
+            known.handles_cancel, known.shares_key = handles_cancel, shares_key
             self.add(known)
             return known
 
@@ -374,7 +398,8 @@ class App(Registry, TaskCalls):
         immediately. `inputs` (SignalAt, MessageAt and CancelAt) go to each task that the test itself submits. With
         `replay`, a function starts again after each step, which exposes side effects outside of steps.
         """
-        own, before = InPlace(self, self._codec, answers or {}, signals or {}, inputs, replay), _own_in_place.get()
+        own = InPlace(self, self._codec, answers or {}, signals or {}, inputs, replay, self._time_limit)
+        before = _own_in_place.get()
         self._open_in_place.append(own)
         _own_in_place.set(own)
         try:
@@ -455,6 +480,13 @@ class App(Registry, TaskCalls):
             # An enclosing `working` block may still be using the app's client.
             for client in (worker.client, *([] if self._working else [used])):
                 asyncio.run_coroutine_threadsafe(client.close(), loop).result()
+
+
+@contextlib.asynccontextmanager
+async def _without_value(manager: AbstractAsyncContextManager[Any]) -> AsyncIterator[None]:
+    """Starlette would require the value to be a mapping."""
+    async with manager:
+        yield
 
 
 def _environment() -> _Environment:

@@ -30,6 +30,7 @@ class BatchOptions(TypedDict, total=False):
     aliases: Sequence[str]
     unique: str | Callable[..., str]
     unique_mode: Literal["keep", "replace", "debounce"]
+    shares_key: bool
     labels: Labels
     max_attempts: int | None
     backoff: RetryBackoff | None

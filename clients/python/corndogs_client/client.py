@@ -15,7 +15,7 @@ from ._proto import corndogs_pb2 as pb
 from ._proto import looking_pb2, steps_pb2
 from ._protocol import cost_units, outbox, responses, scalars, wire
 from ._runtime.event_loops import now
-from ._submits import placeholder
+from ._submits import placeholder, shared_keys
 from ._submits.coroutines import AsyncSubmitter
 from ._submits.group import Submitter
 from ._transport import node_addresses
@@ -110,19 +110,34 @@ class Client(Messaging):
 
         Concurrent submits share a message, but succeed or fail independently.
         """
-        return await self._submitter.submit(wire.submit(task, self._codec), idempotency_key)
+        request = wire.submit(task, self._codec)
+        return shared_keys.checked(request, await self._submitter.submit(request, idempotency_key))
 
-    async def submit_many(self, tasks: Iterable[Submit], *, idempotency_key: str | None = None) -> list[Task]:
-        """Submits up to 1,000 tasks atomically."""
-        request = pb.SubmitTasksRequest(tasks=[wire.submit(task, self._codec) for task in tasks])
-        if not request.tasks:
-            return []
-        sent = placeholder.headers()
+    async def submit_many(
+        self, tasks: Iterable[Submit], *, idempotency_key: str | None = None, atomic: bool = True
+    ) -> list[Task]:
+        """Submits up to 1,000 tasks atomically. With `atomic=False`, submits any number in batches of 1,000; a failed
+        call may then have submitted some of them, unless you repeat it with its `idempotency_key`.
+        """
+        requests = [wire.submit(task, self._codec) for task in tasks]
+        if atomic:
+            wire.check_batch_size(len(requests))
+        submitted = []
+        for first in range(0, len(requests), _MOST_AT_ONCE):
+            key = f"{idempotency_key}/{first}" if idempotency_key and first else idempotency_key
+            submitted += await self._submit_batch(requests[first : first + _MOST_AT_ONCE], key)
+        return submitted
+
+    async def _submit_batch(self, requests: list[pb.SubmitTaskRequest], idempotency_key: str | None) -> list[Task]:
+        request, sent = pb.SubmitTasksRequest(tasks=requests), placeholder.headers()
         answer = await self._nodes.call(
             "SubmitTasks", request, pb.SubmitTasksResponse, key=idempotency_key, headers=sent
         )
-        pairs = zip(answer.tasks, request.tasks, strict=False)
-        return [wire.task(task, payload=placeholder.payload(task, each, sent), submitted=True) for task, each in pairs]
+        shared_keys.log_warnings(answer.warnings)
+        return [
+            shared_keys.checked(each, wire.task(task, payload=placeholder.payload(task, each, sent), submitted=True))
+            for task, each in zip(answer.tasks, requests, strict=False)
+        ]
 
     async def gather(self, parts: Iterable[Submit], then: Submit) -> Task:
         """Submits `parts` and the task `then`, which can be claimed once all parts have finished (fan-out/fan-in).
@@ -142,8 +157,7 @@ class Client(Messaging):
         if len(wanted) < _MOST_AT_ONCE:
             join = (await self.submit_many([*wanted, then]))[-1]
         else:
-            for first in range(0, len(wanted), _MOST_AT_ONCE):
-                await self.submit_many(wanted[first : first + _MOST_AT_ONCE])
+            await self.submit_many(wanted, atomic=False)
             join = await self.submit(then)
         if not then.unique_key or join.uuid == str(then.uuid):
             return join
@@ -236,6 +250,7 @@ class Client(Messaging):
         its result was too large or could not be encoded, and TimeoutError after `timeout` (None waits indefinitely).
         """
         scalars.check_duration("timeout", timeout)
+        shared_keys.check_result(task)
         name = wire.uuid_of(task)
         until = None if timeout is None else now() + timeout.total_seconds()
         while True:

@@ -127,7 +127,7 @@ class StepFailed(StepError):
 
 
 class Canceled(CorndogsError):
-    """The task was canceled, and its function has `handles_cancel`. Later steps still run, so it can compensate."""
+    """The task was canceled, and its function has `handles_cancel`. Compensate inside `job.uncancelable()`."""
 
     outcomes: Sequence[Any] = ()
     """As in ChildFailed."""

@@ -1,5 +1,6 @@
 """Task functions: functions whose calls can be submitted as tasks."""
 
+import asyncio
 import copy
 import functools
 import inspect
@@ -14,8 +15,11 @@ from uuid import UUID
 from ._protocol import cost_units, wire
 from ._protocol.wire import FUNCTION
 from ._runtime import tracing
+from ._runtime.warn_once import warn_once
 from ._serialization.arguments import Arguments, ReturnValueCodec, return_type
 from ._serialization.values import VALUES
+from ._steps.journal import HandlesCancel
+from ._submits.shared_keys import SHARED_KEY
 from ._worker.handler import is_async
 from .messaging import Receipt
 from .model import RetryBackoff, Submit, Task
@@ -65,6 +69,7 @@ class Options(TypedDict, total=False):
     if_part_fails: Literal["run", "wait", "cancel"]
     unique_key: str
     unique_mode: Literal["keep", "replace", "debounce"]
+    shares_key: bool
     uuid: str | UUID
     metadata: Mapping[str, str]
     max_attempts: int
@@ -95,7 +100,8 @@ class TaskFunction(Generic[P, R]):
         self.arguments = Arguments(function, self.name)
         self.time_limit: timedelta | None = None
         self._inherits_time_limit = True
-        self.handles_cancel = False
+        self.handles_cancel: HandlesCancel = False
+        self.shares_key = False
         self.returned = ReturnValueCodec(lambda: return_type(function), self.name)
         self.is_coroutine = isinstance(self, CoroutineFunction)
         self._app = app
@@ -155,14 +161,35 @@ class TaskFunction(Generic[P, R]):
         metadata[FUNCTION] = self.name
         tracing.scope().unsubmitted = self.name
         not_before = datetime.now(timezone.utc) + self._delay if self._delay else self._options.not_before
-        built = self._options._for_call(
-            payload, metadata, self._costs.of(known), key or self._options.unique_key, not_before
-        )
+        key = key or self._options.unique_key
+        if key and (self.shares_key or self.aliases):
+            metadata.setdefault(SHARED_KEY, "*" if self.shares_key else ",".join(self.aliases))
+        if self._options.unique_mode != "keep":
+            self._check_unique_mode(bool(key or self._unique), not_before is not None)
+        built = self._options._for_call(payload, metadata, self._costs.of(known), key, not_before)
         if self._app.on_submit is None or (replacement := self._app.on_submit(built)) is None:
             return built
         if not isinstance(replacement, Submit):
             raise TypeError(f"on_submit: must return a Submit or None, got {replacement!r}")
         return replacement
+
+    def _check_unique_mode(self, has_key: bool, has_delay: bool) -> None:
+        mode = self._options.unique_mode
+        if self._app.on_submit is not None:
+            # The hook may add what is missing.
+            return
+        if not has_key:
+            warn_once(f'{self.name}: unique_mode="{mode}" has no effect without `unique`')
+        elif mode == "debounce" and not has_delay:
+            warn_once(f'{self.name}: unique_mode="debounce" needs a delay; submit with {self.name}.using(delay=…)')
+
+    def has_keys_of(self, other: "TaskFunction[Any, Any]") -> bool:
+        """Whether two functions can be seen to build the same unique keys for the same queue."""
+        if not self._unique or self.queue != other.queue or self.shares_key or other.shares_key:
+            return False
+        if callable(self._unique) or callable(other._unique):
+            return self._unique == other._unique
+        return _pattern(self._unique) == _pattern(other._unique)
 
     def signal(self, arguments: Mapping[str, Any], name: str, value: Any = None) -> bool:
         """Sends a signal to the live task whose `unique` key these arguments give. See `Client.signal`."""
@@ -259,6 +286,7 @@ class TaskFunction(Generic[P, R]):
         other = copy.copy(self)
         if "costs" in options:
             other._costs = self._estimate(options.pop("costs"))
+        other.shares_key = options.pop("shares_key", self.shares_key)
         if delay is not None:
             other._delay = delay
         other._is_elsewhere = "queue" in options or self._is_elsewhere
@@ -297,7 +325,22 @@ def kind_of(function: Callable[..., Any]) -> type[TaskFunction[..., Any]]:
         raise TypeError(
             f"@app.task must decorate a function, and takes only keyword options, as in @app.task(queue={function!r})"
         )
-    return CoroutineFunction if is_async(inspect.unwrap(function)) else TaskFunction
+    # Most synchronous wrappers of a coroutine function return its coroutine, and may rely on the running loop.
+    deciding = inspect.unwrap(function, stop=lambda each: is_async(each) or _runs_event_loop(each))
+    return CoroutineFunction if is_async(deciding) else TaskFunction
+
+
+def _runs_event_loop(wrapper: Callable[..., Any]) -> bool:
+    names = set(getattr(getattr(wrapper, "__code__", None), "co_names", ()))
+    if "run" in names and getattr(wrapper, "__globals__", {}).get("run") is asyncio.run:
+        return True
+    is_runner = "run" in names and not names.isdisjoint({"asyncio", "anyio", "trio", "uvloop"})
+    return is_runner or not names.isdisjoint({"run_until_complete", "async_to_sync", "AsyncToSync"})
+
+
+def _pattern(template: str) -> str:
+    """A key template without the names of its arguments."""
+    return "".join(text + "{}" * (name is not None) for text, name, _, _ in string.Formatter().parse(template))
 
 
 def is_same(one: Callable[..., Any], other: Callable[..., Any]) -> bool:

@@ -3,7 +3,7 @@
 import copyreg
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import partial
 from typing import Any, Generic, TypeVar
@@ -14,10 +14,12 @@ from ._runtime.cancellation import Cancellation
 from ._steps.journal import Journal, deferring_cancel
 from ._steps.memory_store import direct_journal
 from .errors import StepError
-from .model import Progress, RetryBackoff, Submit, Task
+from .model import DEFAULT_BACKOFF, DefaultAttempts, Progress, RetryBackoff, Submit, Task
 from .steps import Retrying, Steps
 
 T = TypeVar("T")
+
+_DEFAULT_ATTEMPTS = DefaultAttempts(25)
 
 _MIN_DELAY, _MAX_DELAY = timedelta(seconds=1), timedelta(days=365)
 
@@ -75,7 +77,7 @@ class Job(Steps, Generic[T]):
     def retrying(
         self,
         *,
-        max_attempts: int = 25,
+        max_attempts: int = _DEFAULT_ATTEMPTS,
         backoff: RetryBackoff | timedelta | None = None,
         timeout: timedelta | None = None,
     ) -> Retrying:
@@ -96,6 +98,9 @@ class Job(Steps, Generic[T]):
             raise TypeError(f"timeout: must be a timedelta, got {timeout!r}")
         if timeout is not None and timeout <= timedelta(0):
             raise ValueError(f"timeout: must be positive, got {timeout}")
+        if isinstance(max_attempts, DefaultAttempts) and isinstance(backoff, RetryBackoff) and backoff.cap is None:
+            cap = max(backoff.initial, DEFAULT_BACKOFF.cap or backoff.initial)
+            backoff = replace(backoff, cap=cap, jitter_percent=backoff.jitter_percent or DEFAULT_BACKOFF.jitter_percent)
         timeout_s = None if timeout is None else timeout.total_seconds()
         return Retrying(self._journal(), partial(_step_retry, max_attempts, backoff), timeout_s)
 

@@ -11,6 +11,7 @@ from ._proto import corndogs_pb2 as pb
 from ._proto import steps_pb2
 from ._protocol import scalars, wire
 from ._runtime.event_loops import now
+from ._runtime.warn_once import warn_once
 from ._serialization.values import VALUES
 from ._status import Code
 from ._steps import step_values
@@ -91,6 +92,8 @@ class Messaging:
             raise TaskFailed(
                 f"cannot send to {topic!r}: task {request.uuid or task} has finished or does not exist", ""
             )
+        for warning in sent.warnings:
+            warn_once(warning)
         return Receipt(sent.uuid, sent.queue, sent.unique_key, sent.message_id, sent.submitted)
 
     async def reply(self, receipt: Receipt, kind: Any = Any, *, timeout: timedelta | None = None) -> Any:

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, cast, overload
 from ._proto.steps_pb2 import SaveStepRequest, Step
 from ._runtime.cancellation import running_step
 from ._runtime.event_loops import run_blocking
-from ._steps import step_values, turns
+from ._steps import lenient_cancel, step_values, turns
 from ._steps.journal import Journal, deferring_cancel
 from ._steps.step_run import RetryPolicy, StepRun
 from ._steps.waits import NO_DEFAULT, Alternative, Child, Message, Signal, Sleep, Waits, Winner
-from .errors import StepError
+from .errors import Canceled, StepError
 from .model import Submit, Task
 
 __all__ = ["Child", "Message", "Retrying", "Signal", "Sleep", "Steps", "Winner"]
@@ -218,9 +218,10 @@ class Steps:
 
     @contextmanager
     def uncancelable(self) -> Iterator[None]:
-        """Defers Canceled until after the block, so that a cancellation can't replace a compensation or cleanup."""
+        """Lets the block's steps and waits run although the task is canceled. Put compensations and cleanup in it."""
         journal = self._journal()
-        turns.enter_uncancelable(journal)
+        if not journal.is_strict:
+            lenient_cancel.enter_uncancelable(journal)
         token = deferring_cancel.set(journal)
         try:
             yield
@@ -258,4 +259,6 @@ async def _write(journal: Journal, request: SaveStepRequest, blocks: bool) -> St
         # Such a patch was saved later than the values that follow it in the code.
         if not (request.is_marker and step.value == b"false"):
             await turns.take(journal, own)
+        if step.source == "canceled" and journal.is_strict and not request.is_marker:
+            await turns.raise_canceled(journal, own, Canceled())
         return step

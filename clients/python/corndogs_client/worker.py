@@ -14,6 +14,7 @@ from ._protocol import scalars, wire
 from ._runtime import event_loops, logs
 from ._worker.abandoned import DEFAULT_MAX_ABANDONED
 from ._worker.handler import Handler, is_async
+from ._worker.health import Health
 from ._worker.held_task import State
 from ._worker.leases import Leases
 from ._worker.link import Link
@@ -144,6 +145,13 @@ class Worker(Generic[T]):
         self._link.leases.is_stopping = True
         event_loops.loop().call_soon_threadsafe(self._link.stop, grace)
 
+    def health(self) -> Health:
+        """Whether the worker can run tasks, for a liveness probe. It is not healthy before it has started, after it has
+        stopped, or while it is stuck: its event loop has been blocked for 30 seconds, or abandoned handlers occupy all
+        slots. A server outage doesn't count, because a restart would not help. May be called from any thread.
+        """
+        return self._link.health()
+
     @property
     def client(self) -> Client:
         """The client through which the worker calls the server."""
@@ -169,6 +177,11 @@ class Worker(Generic[T]):
             raise RuntimeError("a worker can run only once")
         self._ran = True
         logs.enable_loggers()
+        # Task processes have their own.
+        async with nullcontext() if self._link.leases.runner.can_kill else self._handler.lifespan():
+            await self._work()
+
+    async def _work(self) -> None:
         queues = ", ".join(dict.fromkeys(name for name in (self._claim.queue, *self._claim.queues) if name))
         log.info(
             "started: claiming tasks of %s from %s", queues or "the default queue", ", ".join(self._client.addresses)

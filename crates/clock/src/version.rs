@@ -136,6 +136,9 @@ gates! {
     8 EXPIRY_FIELD_SIZE "The size of a claim includes the field `is_lease_expired`."
     8 IMPORTED_DEATHS "A task that is submitted as dead can bring the error and the time of its death."
     8 RETRY_TIMESTAMPS "A retry that a worker has requested for a timestamp follows the wall clock."
+    8 STRICT_CANCEL "A handler can have every new operation receive its cancellation, and caught failures keep their error's state."
+    8 FUNCTION_KEYS "A task that holds a unique key neither gets another function's payload nor becomes its child."
+    8 DEFAULT_RETRY_CAPS "A backoff without a cap gets the default one, if the task has a client library's default attempts."
 }
 
 /// Enables the test version in debug builds.

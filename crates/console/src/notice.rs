@@ -9,6 +9,16 @@ pub fn print_note(text: &str) {
     _ = STDERR.write(format!("corndogs: {text}\n").as_bytes());
 }
 
+/// Prints the warnings of a server's response.
+pub fn print_warnings(warnings: &[String]) {
+    for warning in warnings {
+        print_note(&format!(
+            "warning: {}",
+            crate::escape::escape_control(warning)
+        ));
+    }
+}
+
 /// Makes stdout and stderr non-blocking, so that the command continues even if its output is not read.
 pub fn make_output_nonblocking() -> Result<(), CommandError> {
     let tell = |lines: u64| {

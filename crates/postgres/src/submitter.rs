@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use corndogs_clock::clock;
 use corndogs_clock::durations;
 use corndogs_console::escape::escape_control;
-use corndogs_console::notice::print_note;
+use corndogs_console::notice::{print_note, print_warnings};
 use corndogs_console::rpc_error::{format_status, is_node_failure, start_server_hint};
 use corndogs_console::token::TokenInterceptor;
 use corndogs_engine::store::rows::digest::digest;
@@ -34,6 +35,8 @@ const BATCH_TIME_LIMIT: Duration = Duration::from_secs(10);
 const FULL_QUEUE_DELAYS: (Duration, Duration) =
     (Duration::from_millis(100), Duration::from_secs(1));
 const SAFE_RETENTION_S: i64 = 24 * 3600;
+/// The number of distinct warnings from the server that are logged.
+const MAX_WARNINGS: usize = 1000;
 /// The interval at which a warning about the same queue is repeated.
 const WARNING_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -63,6 +66,7 @@ pub struct Submitter {
     used: BTreeMap<String, bool>,
     /// Queues that have already been logged as full.
     told_full: BTreeSet<String>,
+    logged_warnings: Mutex<BTreeSet<String>>,
     used_since: Duration,
     /// Reduced whenever a proxy rejects a call as too large.
     max_call_bytes: usize,
@@ -79,6 +83,7 @@ impl Submitter {
             full: FullQueues::default(),
             used: BTreeMap::new(),
             told_full: BTreeSet::new(),
+            logged_warnings: Mutex::default(),
             used_since: clock::monotonic(),
             max_call_bytes: MAX_CALL_BYTES,
         }
@@ -169,18 +174,26 @@ impl Submitter {
 
     /// Submits the tasks, and returns their queue names as the server reports them.
     async fn submit(&self, tasks: &[&SubmitTaskRequest]) -> Result<Vec<String>, Status> {
-        let made = match tasks {
-            [] => Vec::new(),
+        let (made, mut warnings) = match tasks {
+            [] => Default::default(),
             [one] => {
                 let answer = self.call(with_idempotency_key(one), TaskService::submit_task);
-                answer.await?.task.into_iter().collect()
+                let answer = answer.await?;
+                (Vec::from_iter(answer.task), answer.warnings)
             }
             many => {
                 let tasks = many.iter().map(|&task| task.clone()).collect();
                 let request = Request::new(SubmitTasksRequest { tasks });
-                self.call(request, TaskService::submit_tasks).await?.tasks
+                let answer = self.call(request, TaskService::submit_tasks).await?;
+                (answer.tasks, answer.warnings)
             }
         };
+        let mut logged = self
+            .logged_warnings
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        warnings.retain(|text| logged.len() < MAX_WARNINGS && logged.insert(text.clone()));
+        print_warnings(&warnings);
         Ok(made.into_iter().map(|task| task.queue).collect())
     }
 

@@ -128,8 +128,10 @@ async def act(steps: list[dict[str, Any]]) -> Any:
     return result
 
 
-def declare_cancelable(**options: Any) -> None:
-    app.task(name="cancelable", keep_result=True, handles_cancel=True, **options)(act.function)
+def declare_cancelable(names: Any, **options: Any) -> None:
+    for name, rule in ("cancelable", True), ("strict", "strict"):
+        if name in names:
+            app.task(name=name, keep_result=True, handles_cancel=rule, **options)(act.function)
 
 
 async def block(_: dict[str, Any]) -> None:
@@ -194,7 +196,7 @@ async def report(step: dict[str, Any]) -> None:
 
 
 async def submit_more(step: dict[str, Any]) -> None:
-    await act.using(queue=step["queue"]).asubmit([])
+    await act.using(queue=step["queue"], unique_key=step.get("unique_key", "")).asubmit([])
 
 
 async def follow(step: dict[str, Any]) -> Any:
@@ -297,7 +299,7 @@ class Calls(StepCalls):
         return list(self.client.addresses)
 
     async def submit(self, function: str, arguments: dict[str, Any], queue: str, **options: Any) -> str:
-        timeout_s = options.pop("timeout_s", None)
+        timeout_s, result_timeout_s = options.pop("timeout_s", None), options.pop("result_timeout_s", None)
         spans = {name[:-2]: options.pop(name) for name in list(options) if name.endswith("_s")}
         if "backoff" in spans:
             options["retry_backoff"] = RetryBackoff(timedelta(seconds=spans.pop("backoff")))
@@ -307,9 +309,12 @@ class Calls(StepCalls):
         known = {"act": act, "values": values}[function]
         task = known.using(queue=queue, **options).task(**arguments)
         try:
-            return (await asyncio.wait_for(self.client.submit(task), timeout_s)).uuid
+            submitted = await asyncio.wait_for(self.client.submit(task), timeout_s)
         except asyncio.TimeoutError:
             raise Unavailable("the caller's deadline has passed") from None
+        if result_timeout_s:
+            await self.client.result(submitted, timeout=timedelta(seconds=result_timeout_s))
+        return submitted.uuid
 
     async def submit_concurrently(self, submits: list[dict[str, Any]]) -> list[dict[str, Any]]:
         return await asyncio.gather(*(self.outcome("submit", each) for each in submits))
@@ -343,7 +348,7 @@ class Calls(StepCalls):
         return [summary(each.task) async for each in found]
 
     async def in_place(self, function: str, **options: Any) -> dict[str, Any]:
-        declare_cancelable()
+        declare_cancelable([function])
         return await self.run_in_place(app, function, **options)
 
     async def serve(self, number: int, do: str, arguments: dict[str, Any]) -> None:
@@ -392,8 +397,7 @@ def main() -> None:
         options["time_limit"] = timedelta(seconds=wanted["time_limit_s"])
     if "act" in app.functions:
         app.task(keep_result=True, **options)(act.function)
-    if "cancelable" in wanted.get("functions", ()):
-        declare_cancelable(**options)
+    declare_cancelable(wanted.get("functions", ()), **options)
     if "batch_size" in wanted:
         app.functions.clear()
         app.batch(size=wanted["batch_size"], linger=timedelta(seconds=wanted["linger_s"]))(bulk)

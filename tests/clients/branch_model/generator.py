@@ -25,9 +25,9 @@ class BranchProgram(Program):
     """For a loop: its signals, its messages and its deadline, in the order in which they happen."""
 
 
-def generate(seed, keeps_order=True):
+def generate(seed, keeps_order=True, strict=False):
     program = BranchProgram(seed, 3, False, keeps_order=keeps_order)
-    steps = (Loop if seed % 4 == 3 else Saga)(program, released=False).steps()
+    steps = (Loop if seed % 4 == 3 else Saga)(program, False, strict).steps()
     program.steps = [{"do": "shared", "steps": steps}]
     return program
 
@@ -45,13 +45,15 @@ class Saga(Generator):
 
     def steps(self):
         program = self.program
-        program.function = "cancelable"
-        self.is_protected, self.is_local = self.chance(0.75), self.chance(0.35)
+        program.function = self.cancel_handler
+        self.is_protected, self.is_local = self.chance(0.75) or self.strict, self.chance(0.35)
         together = {"do": "together"} | self.random.choice([{"settles": True}, {"settles": True}, {"group": True}, {}])
         # Otherwise, the handler would compensate while a branch is still at work.
         self.may_defer = self.is_protected and (self.is_local or "settles" in together)
         count = self.random.randint(2, 4)
         limit = 2 if self.is_protected and self.chance(0.35) else count
+        if self.strict:
+            limit = self.random.choice([1, 2, count])
         branches, ends = [], []
         for index in range(count):
             self.time = 0 if index < limit else min(ends)
@@ -60,8 +62,9 @@ class Saga(Generator):
         together |= {"steps": branches} | ({"limit": limit} if limit < count else {})
         if self.is_local:
             program.state = None
-            # As the manual requires, the handler enters the block even if no branch has anything to undo.
-            return [{"do": "try", "steps": [together], "catch": {"canceled": self.compensation([])}, "rethrow": True}]
+            # The released rules require the handler to enter the block even if no branch has anything to undo.
+            catch = self.late_work() if self.strict else self.compensation([])
+            return [{"do": "try", "steps": [together], "catch": {"canceled": catch}, "rethrow": True}]
 
         self.time, fails = max(ends) + 1, self.chance(0.6)
         pay = self.effect("pay", math.inf if fails else 0, has_policy=True)
@@ -69,7 +72,22 @@ class Saga(Generator):
         undo = {"do": "undo", "name": "undo", "tag": "undo", "by_item": not program.keeps_order}
         catch = [self.shown({"do": "pushed"}), *self.compensation([undo])]
         steps = [together, self.shown({"do": "pushed"}), self.sleep(1), pay]
-        return [{"do": "try", "steps": steps, "catch": {"canceled": catch, "step": catch}, "rethrow": True}]
+        catches = {"canceled": catch + self.late_work(), "step": catch}
+        return [{"do": "try", "steps": steps, "catch": catches, "rethrow": True}]
+
+    def late_work(self):
+        """A step after the compensation, which the strict rule never starts."""
+        if not self.strict:
+            return []
+        late = self.effect("late")
+        self.program.forward[late["tag"]] = late["name"], math.inf
+        return [late]
+
+    def caught_failure(self):
+        """A step that always fails, after which its branch continues."""
+        flop = self.effect("flop", math.inf, has_policy=self.chance(0.6))
+        self.program.forward[flop["tag"]] = flop["name"], self.time
+        return {"do": "try", "steps": [flop], "catch": {"step": [{"do": "pushed"}]}}
 
     def compensation(self, steps):
         return [uncancelable(steps)] if self.is_protected else steps
@@ -78,7 +96,9 @@ class Saga(Generator):
         if not length:
             self.time += NEVER_S * self.is_local
             return [self.sleep(NEVER_S)] * self.is_local
+        caught = [self.caught_failure()] if self.strict and self.chance(0.3) else []
         steps, name, item = self.stage(is_first)
+        steps[:0] = caught
         self.program.failures[f"undo-{item}"] = int(self.chance(0.2))
         self.program.pushes[item] = name
         rest = self.branch(length - 1, False)

@@ -7,6 +7,8 @@ from dataclasses import dataclass, field, replace
 
 NEVER_S = 100_000
 """The duration of a timer that does not fire."""
+CANCEL_HANDLERS = ("cancelable", "strict")
+"""The functions that handle cancellation: by the released rules, and by the strict one."""
 
 
 @dataclass
@@ -54,16 +56,18 @@ def walk(tree):
             yield from walk(branch)
 
 
-def generate(seed, max_attempts=3, released=False, catches_timeouts=False):
+def generate(seed, max_attempts=3, released=False, catches_timeouts=False, strict=False):
     """With `released`, the program uses only the operations of cluster version 5."""
-    return Generator(Program(seed, max_attempts, catches_timeouts), released).root()
+    return Generator(Program(seed, max_attempts, catches_timeouts), released, strict).root()
 
 
 class Generator:
     """The methods that take a scope return a list of steps."""
 
-    def __init__(self, program, released):
+    def __init__(self, program, released, strict):
         self.program = program
+        self.strict = strict
+        self.cancel_handler = CANCEL_HANDLERS[strict]
         self.released = released
         self.random = random.Random(program.seed)
         self.numbers = itertools.count(1)
@@ -71,7 +75,7 @@ class Generator:
     def root(self):
         program = self.program
         if program.seed % 2 and not self.released:
-            program.function = "cancelable"
+            program.function = self.cancel_handler
             steps = self.cancelable(Scope(may_be_canceled=True))
         else:
             steps = self.block(Scope(), self.random.randint(2, 3))
@@ -158,7 +162,7 @@ class Generator:
     def child(self, scope, tail=()):
         scope = replace(scope, depth=scope.depth + 1)
         if scope.may_be_canceled and self.chance(0.5):
-            return self.call(self.cancelable(scope, tail), "cancelable")
+            return self.call(self.cancelable(scope, tail), self.cancel_handler)
         return self.call([*self.block(scope), self.effect(), *tail])
 
     def children(self, scope):
@@ -222,4 +226,8 @@ class Generator:
     def cancelable(self, scope, tail=()):
         steps = [self.effect("charge"), *self.block(scope, 1 if scope.depth else 2), self.effect(), *tail]
         undo = self.work(scope, "cleanup") + ([self.sleep(1), self.effect("cleanup")] if self.chance(0.3) else [])
+        if self.strict:
+            # Whatever follows the block, or replaces it, must raise the cancellation again.
+            late = self.block(replace(scope, depth=2, is_guarded=True)) if self.chance(0.4) else []
+            undo = [{"do": "uncancelable", "steps": undo}] * self.chance(0.9) + late
         return [{"do": "try", "steps": steps, "catch": {"canceled": undo}, "rethrow": self.chance(0.5)}]

@@ -8,7 +8,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from .generator import NEVER_S, value_of, walk
+from .generator import CANCEL_HANDLERS, NEVER_S, value_of, walk
 
 
 @dataclass
@@ -99,7 +99,8 @@ class Task:
 
     def __init__(self, world, function, past, requested=NO):
         self.world = world
-        self.handles_cancel = function == "cancelable"
+        self.handles_cancel = function in CANCEL_HANDLERS
+        self.is_strict = function == "strict"
         self.past = past
         self.requested = requested
         """Whether a cancellation has been requested."""
@@ -155,6 +156,8 @@ class Task:
     def accepts_cancel(self):
         if not self.handles_cancel:
             return self.certainty
+        if self.is_strict:
+            return NO if self.is_deferring else self.certainty
         return NO if self.was_told or self.is_deferring else min(self.is_going_forward, self.certainty)
 
     def cancel_point(self, applies=YES):
@@ -163,6 +166,8 @@ class Task:
 
     def raise_canceled(self):
         self.was_told = True
+        if self.is_strict:
+            self.requested = YES
         raise Raised("canceled")
 
     def wait_point(self, suspends=YES):
@@ -209,16 +214,16 @@ class Task:
             return value
 
     def do_uncancelable(self, step):
-        self.is_deferring = True
+        before, self.is_deferring = self.is_deferring, True
         value = self.block(step["steps"])
-        self.is_deferring = False
+        self.is_deferring = before
         return value
 
     def do_together(self, step):
         must_cancel = self.handles_cancel and min(self.requested, self.accepts_cancel()) is YES
         self.fork(step)
         start, was_told, values, pasts = self.past, self.was_told, [], []
-        self.certainty = MAYBE
+        self.certainty = YES if must_cancel and self.is_strict else MAYBE
         for branch in step["steps"]:
             self.past, self.was_told = start, was_told
             try:
@@ -237,10 +242,11 @@ class Task:
         return True
 
     def do_publish(self, step):
+        self.cancel_point(YES if self.is_strict else NO)
         self.save(step["name"], step["value"])
 
     def do_reply(self, step):
-        self.save(f"{step['name']}/reply", step["value"])
+        self.do_publish({**step, "name": f"{step['name']}/reply"})
 
     def may_be_ready(self, step):
         return step["name"] in self.raced or step["name"] in self.world.program.early_signals or step.get("s") == 0

@@ -368,6 +368,14 @@ QueueSettings: due_order 25 bool
 SetQueueRequest: due_order 25 optional bool
 LineFigures: longest_wait_ms 16 optional int64
 QueueOverview: longest_wait_ms 24 optional int64
+SubmitTaskResponse: warnings 3 repeated string
+SubmitTasksResponse: warnings 2 repeated string
+SubmitResult: warnings 6 repeated string
+SendMessageResponse: warnings 6 repeated string
+BeginStepResponse: warnings 2 repeated string
+GetTaskResponse: retries 17
+GetQueueResponse: retries 10
+SetQueueResponse: retries 2
 CancelTasksRequest: skip_notices 3 bool
 CancelTasksResponse: dropped_notices 4 int64
 GetNextTaskRequest: strict_order 11 bool

@@ -21,6 +21,7 @@ const CAPABILITIES: [&str; 13] = [
     "strict_order",
     "step_order",
     "abandoned_handlers",
+    "strict_cancel",
     "ordered_queues",
 ];
 

@@ -1,6 +1,7 @@
 """Runs an app's functions on the tasks that its worker claims."""
 
 import asyncio
+from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
 from typing import Any
 
@@ -12,6 +13,7 @@ from ..batch import BatchFunction, outcomes_of
 from ..function import TaskFunction
 from ..job import Job
 from ..model import DEFAULT_BACKOFF, DefaultAttempts, Submit, Task
+from .contexts import as_async, call_within
 from .registry import Registry
 
 
@@ -25,8 +27,12 @@ class FunctionHandler(Dispatcher):
         self._on_dead: DeadHook | None = None
 
     def open(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
         if self._app.on_dead is not None:
             self._on_dead = DeadHook(self._app.on_dead, loop)
+
+    def lifespan(self) -> AbstractAsyncContextManager[Any]:
+        return self._app._lifespan.open()
 
     def policy(self, task: Task) -> Policy:
         try:
@@ -47,13 +53,17 @@ class FunctionHandler(Dispatcher):
         return self._policies[function]
 
     def _batch_policy(self, function: BatchFunction[Any]) -> BatchPolicy:
-        def call(items: list[Any]) -> list[Any]:
-            with self._app.around(), function._keeping_order(items) as given:
+        def outcomes(items: list[Any]) -> list[Any]:
+            with function._keeping_order(items) as given:
                 return list(map(checked, outcomes_of(function(given), len(items))))
 
+        def call(items: list[Any]) -> Any:
+            return call_within(self._app.around(), lambda: outcomes(items), self._loop)
+
         async def acall(items: list[Any]) -> list[Any]:
-            with self._app.around(), function._keeping_order(items) as given:
-                return list(map(checked, outcomes_of(await function(given), len(items))))
+            async with as_async(self._app.around()):
+                with function._keeping_order(items) as given:
+                    return list(map(checked, outcomes_of(await function(given), len(items))))
 
         def decode(task: Task) -> Any:
             return self._decode(task)[1]["item"]
@@ -74,11 +84,10 @@ class FunctionHandler(Dispatcher):
         function, arguments = self._decode(job.task)
         if function.is_coroutine:
             return self._await(function, arguments)
-        with self._app.around():
-            return checked(function.function(**arguments))
+        return call_within(self._app.around(), lambda: checked(function.function(**arguments)), self._loop)
 
     async def _await(self, function: TaskFunction[Any, Any], arguments: dict[str, Any]) -> Any:
-        with self._app.around():
+        async with as_async(self._app.around()):
             return checked(await function.function(**arguments))
 
 

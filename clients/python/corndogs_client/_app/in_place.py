@@ -5,31 +5,37 @@ import contextvars
 import inspect
 import threading
 import uuid
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from datetime import datetime, timedelta, timezone
 from functools import partial
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 from uuid import UUID
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._protocol import cost_units, wire
 from .._runtime import tracing
-from .._runtime.event_loops import run_blocking
+from .._runtime.event_loops import now, run_blocking
 from .._runtime.job_context import is_working, job_scope
+from .._runtime.warn_once import warn_once
 from .._serialization.values import AppValues
 from .._steps import turns
 from .._steps.journal import Attempt, Journal
 from .._steps.memory_store import MemoryStore
+from .._submits import shared_keys
 from ..job import Dead, Done, Gather, Job, Next, Retry
 from ..model import Part, Submit, Task
 from . import django_testing
+from .contexts import Manager, as_async
 from .function_handler import checked
 from .in_place_steps import InPlaceMessaging
+from .key_users import KeyUsers
 from .registry import Registry
 from .timeline import Entry, Input, Timeline
+
+T = TypeVar("T")
 
 _MESSAGING = ("send", "reply", "value", "steps")
 
@@ -45,6 +51,7 @@ class InPlace:
         signals: Mapping[str, Any],
         inputs: Sequence[Input],
         replay: bool,
+        time_limit: timedelta | None = None,
     ) -> None:
         for each in inputs:
             if not isinstance(each, Input) or not isinstance(each.at, timedelta):
@@ -54,23 +61,44 @@ class InPlace:
         self._codec = codec
         self._answers = answers
         self._inputs = inputs
+        self._time_limit = time_limit
         self._stores: dict[str, MemoryStore] = {}
         self._new_timeline = partial(Timeline, self._begin, self._stores, signals, replay)
+        self._running: list[Timeline] = []
+        self._keys = KeyUsers()
         self._ended: dict[str, pb.CompleteTaskRequest] = {}
         self._parts: dict[str, list[str]] = {}
         self._used: dict[str, dict[str, float]] = {}
 
     def submit(self, wanted: Submit) -> Task:
         """Runs a task and its follow-up tasks, with the same JSON round trip as with a server."""
-        timeline, task = self._start(wire.submit(wanted, self._codec))
-        run_blocking(self._run(timeline, blocks=True))
-        return task
+        return self._blocking(partial(self._submit, wire.submit(wanted, self._codec)))
 
     async def asubmit(self, wanted: Submit) -> Task:
         """The async version of `submit`. Coroutine functions run in the caller's event loop."""
-        timeline, task = self._start(wire.submit(wanted, self._codec))
-        await self._run(timeline, blocks=False)
+        return await self._submit(wire.submit(wanted, self._codec), blocks=False)
+
+    def _blocking(self, run: Callable[[bool], Coroutine[Any, Any, T]]) -> T:
+        # The resources of a lifespan belong to one event loop, in which all functions must then run.
+        return cast(T, _finished(run(False))) if self._app._lifespan.is_needed else run_blocking(run(True))
+
+    async def _submit(self, request: pb.SubmitTaskRequest, blocks: bool) -> Task:
+        if (existing := self._existing(request)) is not None:
+            self._keys.check(request)
+            return shared_keys.checked(request, existing)
+        timeline, task = self._start(request)
+        await self._run(timeline, blocks)
         return task
+
+    def _existing(self, request: pb.SubmitTaskRequest) -> Task | None:
+        """Returns the task that a server would return instead of creating one."""
+        if (known := self._stores.get(request.uuid)) is not None:
+            return known.task
+        if request.unique_key and request.unique_mode == pb.UNIQUE_MODE_KEEP:
+            for timeline in list(self._running):
+                if (holder := timeline.holder(request)) is not None:
+                    return replace(holder, existing=True)
+        return None
 
     def messaging(self, blocks: bool) -> InPlaceMessaging:
         """Returns the calls that read values and send messages."""
@@ -90,6 +118,14 @@ class InPlace:
 
     async def _run(self, timeline: Timeline, blocks: bool) -> None:
         """Runs functions until the task, its children and their follow-up tasks have ended."""
+        self._running.append(timeline)
+        try:
+            async with nullcontext() if blocks else self._app._lifespan.open():
+                await self._run_all(timeline, blocks)
+        finally:
+            self._running.remove(timeline)
+
+    async def _run_all(self, timeline: Timeline, blocks: bool) -> None:
         while (entry := timeline.next()) is not None:
             try:
                 await self._attempt(timeline, entry, blocks)
@@ -100,17 +136,22 @@ class InPlace:
 
     async def _attempt(self, timeline: Timeline, entry: Entry, blocks: bool) -> None:
         store, result = entry.store, None
-        journal = self._journal(store)
+        journal, began = self._journal(store), now()
         try:
-            with self._working(journal.attempt.task, journal) as call:
-                result = await django_testing.called(call) if not blocks and django_testing.is_used() else call()
-                if inspect.isawaitable(result):
-                    result = _finished(_drained(result, journal)) if blocks else await _drained(result, journal)
+            with self._working(journal.attempt.task, journal) as (around, call):
+                if not blocks or not isinstance(around, AbstractContextManager):
+                    work = _awaited(around, call, journal)
+                    result = _finished(work) if blocks else await work
+                else:
+                    with around:
+                        if inspect.isawaitable(result := call()):
+                            result = _finished(_drained(result, journal))
         except BaseException as error:
             if journal.interruption is None and not journal.is_cancellation(error):
                 raise
         finally:
             journal.close()
+            self._check_time_limit(store.task, now() - max(began, store.saved_at))
 
         if journal.interruption is not None:
             if journal.interruption.__cause__ is not None:
@@ -123,7 +164,14 @@ class InPlace:
             if store.parent is None and len(done.result) > wire.MAX_RESULT_BYTES:
                 done.result_missing = wire.result_too_large(len(done.result))
                 done.ClearField("result")
+            self._keys.pass_on(store.task, then)
             timeline.complete(entry, done, then, journal.names.read_signals)
+
+    def _check_time_limit(self, task: Task, elapsed_s: float) -> None:
+        function = self._app.functions.get(task.metadata.get(wire.FUNCTION, ""))
+        limit = function and (function.time_limit or (self._time_limit if function._inherits_time_limit else None))
+        if function and limit and elapsed_s > limit.total_seconds():
+            warn_once(f"{function.name} exceeded its time limit of {limit}, which only a worker enforces")
 
     def _journal(self, store: MemoryStore) -> Journal:
         task = replace(store.task, step_count=len(store.values), is_canceling=store.is_canceling)
@@ -134,13 +182,14 @@ class InPlace:
         return Journal(store, attempt)
 
     def _begin(self, request: pb.SubmitTaskRequest) -> Task:
-        now = datetime.now(timezone.utc)
+        self._keys.check(request)
+        submitted = datetime.now(timezone.utc)
         task = Task(
             uuid=request.uuid or str(uuid.uuid4()),
             queue=request.queue,
             current_state="completed",
-            submit_time=now,
-            update_time=now,
+            submit_time=submitted,
+            update_time=submitted,
             payload=request.payload,
             priority=request.priority,
             metadata=dict(request.metadata),
@@ -155,18 +204,18 @@ class InPlace:
         return task
 
     @contextmanager
-    def _working(self, task: Task, journal: Journal) -> Iterator[Callable[[], Any]]:
-        """Sets up the task's context, as a worker does. Yields a callable that runs the task's function."""
+    def _working(self, task: Task, journal: Journal) -> Iterator[tuple[Manager, Callable[[], Any]]]:
+        """Sets up the task's context, as a worker does. Yields the app's manager, and a call of the task's function."""
         if (question := task.metadata.get(wire.FUNCTION, "")) in self._answers:
-            yield lambda: self._answers[question]
+            yield nullcontext(), lambda: self._answers[question]
             return
         function = self._app.function_of(task)
         arguments = function.arguments.decode(task.payload)
         around = django_testing.transactions() if django_testing.is_used() else nullcontext()
         spend = partial(self._spend, task)
         job = Job(task, task.payload, journal.attempt.cancellation, _spend=spend, _open_journal=lambda: journal)
-        with job_scope(job), tracing.working(task), around, self._app.around():
-            yield partial(_called, partial(function.function, **arguments), journal)
+        with job_scope(job), tracing.working(task), around:
+            yield self._app.around(), partial(_called, partial(function.function, **arguments), journal)
 
     def _spend(self, task: Task, units: Mapping[str, float]) -> None:
         """Records reported usage on the task, which is already in the list of tasks."""
@@ -190,13 +239,13 @@ class InPlace:
             return parts if then.then is None else [*parts, wire.after(then.then, [part.uuid for part in parts])]
         return [then] if isinstance(then, Submit) else []
 
-    def submit_many(self, tasks: Iterable[Submit]) -> list[Task]:
+    def submit_many(self, tasks: Iterable[Submit], *, atomic: bool = True) -> list[Task]:
         """Runs tasks sequentially."""
-        return [self.submit(task) for task in tasks]
+        return [self.submit(task) for task in _batch(tasks, atomic)]
 
     def gather(self, parts: Iterable[Submit], then: Submit) -> Task:
         """Runs the parts, and then the fan-in task."""
-        return self.submit(wire.after(then, [part.uuid for part in self.submit_many(parts)]))
+        return self.submit(wire.after(then, [part.uuid for part in self.submit_many(parts, atomic=False)]))
 
     def parts(self, task: Task | str | UUID) -> Iterator[Part]:
         """Yields the outcomes of a task's dependencies."""
@@ -207,6 +256,7 @@ class InPlace:
 
     def result(self, task: Task | str | UUID, **_: Any) -> Any:
         """Returns the return value of a task's function."""
+        shared_keys.check_result(task)
         known = next((each for each in self.tasks if each.uuid == wire.uuid_of(task)), None)
         if known is None:
             raise errors.TaskFailed("task not found", "")
@@ -220,7 +270,9 @@ class InPlace:
 
     def __getattr__(self, name: str) -> Any:
         if name in _MESSAGING:
-            return lambda *args, **kwargs: run_blocking(getattr(self.messaging(blocks=True), name)(*args, **kwargs))
+            return lambda *args, **kwargs: self._blocking(
+                lambda blocks: getattr(self.messaging(blocks), name)(*args, **kwargs)
+            )
         raise RuntimeError(
             f"`{name}` requires a server, which `in_place` does not provide; use the `corndogs` fixture to start one"
         )
@@ -233,13 +285,13 @@ class AsyncInPlace:
         self._calls = calls
         self.submit = calls.asubmit
 
-    async def submit_many(self, tasks: Iterable[Submit]) -> list[Task]:
+    async def submit_many(self, tasks: Iterable[Submit], *, atomic: bool = True) -> list[Task]:
         """Runs tasks sequentially."""
-        return [await self.submit(task) for task in tasks]
+        return [await self.submit(task) for task in _batch(tasks, atomic)]
 
     async def gather(self, parts: Iterable[Submit], then: Submit) -> Task:
         """Runs the parts, and then the fan-in task."""
-        return await self.submit(wire.after(then, [part.uuid for part in await self.submit_many(parts)]))
+        return await self.submit(wire.after(then, [part.uuid for part in await self.submit_many(parts, atomic=False)]))
 
     async def parts(self, task: Task | str | UUID) -> AsyncIterator[Part]:
         """Yields the outcomes of a task's dependencies."""
@@ -252,6 +304,20 @@ class AsyncInPlace:
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._calls.messaging(blocks=False) if name in _MESSAGING else self._calls, name)
+
+
+def _batch(tasks: Iterable[Submit], is_atomic: bool) -> list[Submit]:
+    batch = list(tasks)
+    if is_atomic and len(batch) > wire.MAX_BATCH:
+        warn_once(f"with a server, submit_many rejects more than {wire.MAX_BATCH} tasks unless it has atomic=False")
+    return batch
+
+
+async def _awaited(around: Manager, call: Callable[[], Any], journal: Journal) -> Any:
+    async with as_async(around):
+        result = await django_testing.called(call) if django_testing.is_used() else call()
+        return await _drained(result, journal) if inspect.isawaitable(result) else result
+    return None
 
 
 def _called(call: Callable[[], Any], journal: Journal) -> Any:

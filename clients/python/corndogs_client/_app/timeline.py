@@ -89,6 +89,11 @@ class Timeline:
         delay_s = max(round((request.not_before - time.time_ns()) / 1e9), 0)
         return Entry(store, self.clock.now + delay_s, request.after, is_under_child, runs)
 
+    def holder(self, request: pb.SubmitTaskRequest) -> Task | None:
+        """Returns the live task that has a submit's unique key."""
+        stores = (each.store for each in self._live)
+        return next((store.task for store in stores if not store.outcome and _has_key(request, store.task)), None)
+
     def _submit_child(self, parent: MemoryStore, wait: pb.Wait) -> MemoryStore:
         request, ancestor = wait.child, parent
         while not _has_key(request, ancestor.task) and ancestor.parent is not None:

@@ -19,6 +19,7 @@ class StartedTask(NamedTuple):
     open_waits: Sequence[str]
     has_recovery: bool
     has_order: bool
+    has_strict_cancel: bool = False
 
 
 class Start(NamedTuple):

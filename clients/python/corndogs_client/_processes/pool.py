@@ -96,7 +96,9 @@ class ProcessPool:
             process.tasks = tasks
             self._process_of.update((held.task.uuid, process) for held in tasks)
             started = [
-                messages.StartedTask(held.message, held.steps, held.open_waits, held.has_recovery, held.has_order)
+                messages.StartedTask(
+                    held.message, held.steps, held.open_waits, held.has_recovery, held.has_order, held.has_strict_cancel
+                )
                 for held in tasks
             ]
             process.send(messages.Start(started, tasks[0].batch is not None))

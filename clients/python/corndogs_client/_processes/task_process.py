@@ -1,6 +1,7 @@
 """The inside of a task process: it runs one task or batch at a time, in its main thread, and holds no leases."""
 
 import asyncio
+import contextvars
 import itertools
 import math
 import os
@@ -12,6 +13,7 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
+from typing import Any
 
 from .. import _fork
 from .._proto import corndogs_pb2 as pb
@@ -52,6 +54,24 @@ class TaskProcess:
         for signum in (signal.SIGTERM, signal.SIGINT):
             signal.signal(signum, lambda *_: None)
             _fork.handled.add(signum)
+        opened: Future[contextvars.Context] = Future()
+        closing = self._loop.create_future()
+        lifespan = self._loop.create_task(self._hold_lifespan(opened, closing))
+        either: list[asyncio.Future[Any]] = [lifespan, asyncio.wrap_future(opened, loop=self._loop)]
+        self._loop.run_until_complete(asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED))
+        try:
+            if opened.done():
+                opened.result().run(self._serve)
+        finally:
+            closing.set_result(None)
+            self._loop.run_until_complete(lifespan)
+
+    async def _hold_lifespan(self, opened: "Future[contextvars.Context]", closing: "asyncio.Future[None]") -> None:
+        async with self.handler.lifespan():
+            opened.set_result(contextvars.copy_context())
+            await closing
+
+    def _serve(self) -> None:
         self.handler.open(self._loop, self._call_in_main_thread)
         threading.Thread(target=self._read, name="corndogs-worker", daemon=True).start()
         self._socket.sendall(messages.encode(messages.Ready(self._pid)))
@@ -141,7 +161,7 @@ class _ForwardedTask(HeldTask):
         # The worker has already checked the expiry.
         self.start_by = math.inf
         self.steps, self.open_waits, self.has_recovery = task.steps, task.open_waits, task.has_recovery
-        self.has_order = task.has_order
+        self.has_order, self.has_strict_cancel = task.has_order, task.has_strict_cancel
         self.position = position
         self.is_reported = False
         self._task_process = process

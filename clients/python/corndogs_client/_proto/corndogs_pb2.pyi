@@ -231,12 +231,14 @@ class SubmitTaskRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., uuid: _Optional[str] = ..., not_before: _Optional[int] = ..., unique_key: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., claim_timeout: _Optional[int] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., queue_max_attempts: bool = ..., queue_retry_backoff: bool = ..., keep_result: bool = ..., expires_in: _Optional[int] = ..., unique_mode: _Optional[_Union[UniqueMode, str]] = ..., after: _Optional[_Iterable[str]] = ..., before: _Optional[_Iterable[str]] = ..., if_part_fails: _Optional[_Union[IfPartFails, str]] = ..., run: _Optional[str] = ..., costs: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class SubmitTaskResponse(_message.Message):
-    __slots__ = ("task", "existing")
+    __slots__ = ("task", "existing", "warnings")
     TASK_FIELD_NUMBER: _ClassVar[int]
     EXISTING_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     task: Task
     existing: bool
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., existing: bool = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., existing: bool = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetTaskStateByIDRequest(_message.Message):
     __slots__ = ("uuid", "queue")
@@ -527,10 +529,12 @@ class SubmitTasksRequest(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[SubmitTaskRequest, _Mapping]]] = ...) -> None: ...
 
 class SubmitTasksResponse(_message.Message):
-    __slots__ = ("tasks",)
+    __slots__ = ("tasks", "warnings")
     TASKS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     tasks: _containers.RepeatedCompositeFieldContainer[Task]
-    def __init__(self, tasks: _Optional[_Iterable[_Union[Task, _Mapping]]] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, tasks: _Optional[_Iterable[_Union[Task, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SubmitEachRequest(_message.Message):
     __slots__ = ("submits",)
@@ -553,18 +557,20 @@ class SubmitEachResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[SubmitResult, _Mapping]]] = ...) -> None: ...
 
 class SubmitResult(_message.Message):
-    __slots__ = ("task", "existing", "code", "message", "reason")
+    __slots__ = ("task", "existing", "code", "message", "reason", "warnings")
     TASK_FIELD_NUMBER: _ClassVar[int]
     EXISTING_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     task: Task
     existing: bool
     code: int
     message: str
     reason: str
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., existing: bool = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., existing: bool = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., reason: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetNextTasksRequest(_message.Message):
     __slots__ = ("next", "max_tasks")
@@ -762,18 +768,20 @@ class SendMessageRequest(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., unique_key: _Optional[str] = ..., submit: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., topic: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class SendMessageResponse(_message.Message):
-    __slots__ = ("uuid", "queue", "unique_key", "message_id", "submitted")
+    __slots__ = ("uuid", "queue", "unique_key", "message_id", "submitted", "warnings")
     UUID_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     UNIQUE_KEY_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_ID_FIELD_NUMBER: _ClassVar[int]
     SUBMITTED_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     unique_key: str
     message_id: str
     submitted: bool
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., unique_key: _Optional[str] = ..., message_id: _Optional[str] = ..., submitted: bool = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., unique_key: _Optional[str] = ..., message_id: _Optional[str] = ..., submitted: bool = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class FailTaskResponse(_message.Message):
     __slots__ = ("task", "warnings")
@@ -784,7 +792,7 @@ class FailTaskResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GetTaskResponse(_message.Message):
-    __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight", "previous_uuid", "next_uuid", "waiting", "result", "result_missing", "is_suspended", "error_details", "status", "has_custom_state", "run_time_us", "is_payload_kept", "framework")
+    __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight", "previous_uuid", "next_uuid", "waiting", "result", "result_missing", "is_suspended", "error_details", "status", "has_custom_state", "run_time_us", "is_payload_kept", "framework", "retries")
     TASK_FIELD_NUMBER: _ClassVar[int]
     IS_ARCHIVED_FIELD_NUMBER: _ClassVar[int]
     IS_DELAYED_FIELD_NUMBER: _ClassVar[int]
@@ -801,6 +809,7 @@ class GetTaskResponse(_message.Message):
     RUN_TIME_US_FIELD_NUMBER: _ClassVar[int]
     IS_PAYLOAD_KEPT_FIELD_NUMBER: _ClassVar[int]
     FRAMEWORK_FIELD_NUMBER: _ClassVar[int]
+    RETRIES_FIELD_NUMBER: _ClassVar[int]
     task: Task
     is_archived: bool
     is_delayed: bool
@@ -817,7 +826,8 @@ class GetTaskResponse(_message.Message):
     run_time_us: int
     is_payload_kept: bool
     framework: FrameworkDetails
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ..., previous_uuid: _Optional[str] = ..., next_uuid: _Optional[str] = ..., waiting: _Optional[_Union[_looking_pb2.Waiting, _Mapping]] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., is_suspended: bool = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ..., status: _Optional[str] = ..., has_custom_state: bool = ..., run_time_us: _Optional[int] = ..., is_payload_kept: bool = ..., framework: _Optional[_Union[FrameworkDetails, _Mapping]] = ...) -> None: ...
+    retries: str
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., is_archived: bool = ..., is_delayed: bool = ..., is_in_flight: bool = ..., previous_uuid: _Optional[str] = ..., next_uuid: _Optional[str] = ..., waiting: _Optional[_Union[_looking_pb2.Waiting, _Mapping]] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., is_suspended: bool = ..., error_details: _Optional[_Union[ErrorDetails, _Mapping]] = ..., status: _Optional[str] = ..., has_custom_state: bool = ..., run_time_us: _Optional[int] = ..., is_payload_kept: bool = ..., framework: _Optional[_Union[FrameworkDetails, _Mapping]] = ..., retries: _Optional[str] = ...) -> None: ...
 
 class FrameworkDetails(_message.Message):
     __slots__ = ("arguments", "arguments_missing", "result_status", "result", "result_missing")

@@ -172,10 +172,12 @@ class SetQueueRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., pause_for: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ..., max_bytes: _Optional[int] = ..., dead_retention: _Optional[int] = ..., pause_function: _Optional[_Union[PauseFunction, _Mapping]] = ..., due_order: bool = ...) -> None: ...
 
 class SetQueueResponse(_message.Message):
-    __slots__ = ("settings",)
+    __slots__ = ("settings", "retries")
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    RETRIES_FIELD_NUMBER: _ClassVar[int]
     settings: QueueSettings
-    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ...) -> None: ...
+    retries: str
+    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., retries: _Optional[str] = ...) -> None: ...
 
 class GetQueueRequest(_message.Message):
     __slots__ = ("queue", "max_groups", "after_group", "largest_first")
@@ -190,7 +192,7 @@ class GetQueueRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., max_groups: _Optional[int] = ..., after_group: _Optional[str] = ..., largest_first: bool = ...) -> None: ...
 
 class GetQueueResponse(_message.Message):
-    __slots__ = ("settings", "figures", "groups", "has_more_groups", "retention", "trimmed_retention", "accepts_rate_limit", "payload_retention", "max_payload")
+    __slots__ = ("settings", "figures", "groups", "has_more_groups", "retention", "trimmed_retention", "accepts_rate_limit", "payload_retention", "max_payload", "retries")
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     FIGURES_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
@@ -200,6 +202,7 @@ class GetQueueResponse(_message.Message):
     ACCEPTS_RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_RETENTION_FIELD_NUMBER: _ClassVar[int]
     MAX_PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    RETRIES_FIELD_NUMBER: _ClassVar[int]
     settings: QueueSettings
     figures: QueueFigures
     groups: _containers.RepeatedCompositeFieldContainer[GroupFigures]
@@ -209,7 +212,8 @@ class GetQueueResponse(_message.Message):
     accepts_rate_limit: bool
     payload_retention: int
     max_payload: int
-    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., figures: _Optional[_Union[QueueFigures, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[GroupFigures, _Mapping]]] = ..., has_more_groups: bool = ..., retention: _Optional[int] = ..., trimmed_retention: _Optional[int] = ..., accepts_rate_limit: bool = ..., payload_retention: _Optional[int] = ..., max_payload: _Optional[int] = ...) -> None: ...
+    retries: str
+    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., figures: _Optional[_Union[QueueFigures, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[GroupFigures, _Mapping]]] = ..., has_more_groups: bool = ..., retention: _Optional[int] = ..., trimmed_retention: _Optional[int] = ..., accepts_rate_limit: bool = ..., payload_retention: _Optional[int] = ..., max_payload: _Optional[int] = ..., retries: _Optional[str] = ...) -> None: ...
 
 class GroupFigures(_message.Message):
     __slots__ = ("group", "waiting", "in_flight", "delayed")

@@ -16,17 +16,17 @@ _sym_db = _symbol_database.Default()
 from corndogs_client._proto import queues_pb2 as corndogs__client_dot___proto_dot_queues__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"corndogs_client/_proto/steps.proto\x12\x18\x63orndogs_client.v1alpha1\x1a#corndogs_client/_proto/queues.proto\"\x82\x03\n\x04Step\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c\x12\x0e\n\x06source\x18\x03 \x01(\t\x12\x0c\n\x04time\x18\x04 \x01(\x03\x12\x0f\n\x07\x61ttempt\x18\x05 \x01(\x03\x12\x12\n\nchild_uuid\x18\x06 \x01(\t\x12\x15\n\rchild_outcome\x18\x07 \x01(\t\x12\x13\n\x0b\x63hild_error\x18\x08 \x01(\t\x12\x0e\n\x06\x63\x61ller\x18\t \x01(\t\x12\x0e\n\x06number\x18\n \x01(\x03\x12\x36\n\x07\x66\x61ilure\x18\x0b \x01(\x0b\x32%.corndogs_client.v1alpha1.StepFailure\x12\x12\n\nis_handled\x18\x0c \x01(\x08\x12\x13\n\x0bwas_awaited\x18\r \x01(\x08\x12\r\n\x05topic\x18\x0e \x01(\t\x12\x12\n\nmessage_id\x18\x0f \x01(\t\x12\x16\n\x0eis_backing_off\x18\x10 \x01(\x08\x12\x32\n\x05order\x18\x11 \x01(\x0e\x32#.corndogs_client.v1alpha1.StepOrder\"\x1f\n\x08StepPoll\x12\x13\n\x0b\x66rom_number\x18\x01 \x01(\r\"U\n\x0bStepFailure\x12\x12\n\nerror_type\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\r\n\x05\x63ount\x18\x03 \x01(\x03\x12\x12\n\nhas_policy\x18\x04 \x01(\x08\"Z\n\tStepRetry\x12\x14\n\x0cmax_attempts\x18\x01 \x01(\x03\x12\x37\n\x07\x62\x61\x63koff\x18\x02 \x01(\x0b\x32&.corndogs_client.v1alpha1.RetryBackoff\"\x97\x01\n\x0b\x43\x61ughtError\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x36\n\x07\x66\x61ilure\x18\x02 \x01(\x0b\x32%.corndogs_client.v1alpha1.StepFailure\x12\x1d\n\x15\x66\x61llback_max_attempts\x18\x03 \x01(\x03\x12\r\n\x05value\x18\x04 \x01(\x0c\x12\x14\n\x0cis_protected\x18\x05 \x01(\x08\"\xad\x01\n\x10\x42\x65ginStepRequest\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\x0f\n\x07\x61ttempt\x18\x02 \x01(\x03\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x35\n\ton_cancel\x18\x04 \x01(\x0e\x32\".corndogs_client.v1alpha1.OnCancel\x12\x35\n\x06\x63\x61ught\x18\x05 \x03(\x0b\x32%.corndogs_client.v1alpha1.CaughtError\"A\n\x11\x42\x65ginStepResponse\x12,\n\x04step\x18\x01 \x01(\x0b\x32\x1e.corndogs_client.v1alpha1.Step\"\xbe\x02\n\x0fSaveStepRequest\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\x0f\n\x07\x61ttempt\x18\x02 \x01(\x03\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\r\n\x05value\x18\x04 \x01(\x0c\x12\x36\n\x07\x66\x61ilure\x18\x05 \x01(\x0b\x32%.corndogs_client.v1alpha1.StepFailure\x12\x32\n\x05retry\x18\x06 \x01(\x0b\x32#.corndogs_client.v1alpha1.StepRetry\x12\x11\n\tis_marker\x18\x07 \x01(\x08\x12\x14\n\x0chas_diverged\x18\x08 \x01(\x08\x12\x14\n\x0cis_published\x18\t \x01(\x08\x12\x10\n\x08reply_to\x18\n \x01(\t\x12\x32\n\x05order\x18\x0b \x01(\x0e\x32#.corndogs_client.v1alpha1.StepOrder\"@\n\x10SaveStepResponse\x12,\n\x04step\x18\x01 \x01(\x0b\x32\x1e.corndogs_client.v1alpha1.Step\"t\n\x11SignalTaskRequest\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x12\n\nunique_key\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\r\n\x05value\x18\x05 \x01(\x0c\x12\x11\n\tends_wait\x18\x06 \x01(\x08\"T\n\x12SignalTaskResponse\x12,\n\x04step\x18\x01 \x01(\x0b\x32\x1e.corndogs_client.v1alpha1.Step\x12\x10\n\x08\x61\x63\x63\x65pted\x18\x02 \x01(\x08\"Y\n\x0fGetStepsRequest\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\x12\x11\n\tfrom_step\x18\x04 \x01(\t\"\xf8\x01\n\x10GetStepsResponse\x12-\n\x05steps\x18\x01 \x03(\x0b\x32\x1e.corndogs_client.v1alpha1.Step\x12\x31\n\x05waits\x18\x02 \x03(\x0b\x32\".corndogs_client.v1alpha1.OpenWait\x12\x17\n\x0fnext_page_token\x18\x03 \x01(\t\x12\x30\n\x06unread\x18\x04 \x03(\x0b\x32 .corndogs_client.v1alpha1.Unread\x12\x37\n\x07\x64ropped\x18\x05 \x01(\x0b\x32&.corndogs_client.v1alpha1.DroppedSteps\"\x82\x01\n\x08OpenWait\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x64\x65\x61\x64line\x18\x02 \x01(\x03\x12\x12\n\nchild_uuid\x18\x03 \x01(\t\x12\x10\n\x08is_sleep\x18\x04 \x01(\x08\x12\r\n\x05since\x18\x05 \x01(\x03\x12\x12\n\nis_awaited\x18\x06 \x01(\x08\x12\r\n\x05topic\x18\x07 \x01(\t\"5\n\x06Unread\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06source\x18\x02 \x01(\t\x12\r\n\x05\x63ount\x18\x03 \x01(\x03\"\x1c\n\x0bReadSignals\x12\r\n\x05names\x18\x01 \x03(\t\"\x87\x01\n\x0eGetStepRequest\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x12\n\nunique_key\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\x11\n\tis_prefix\x18\x05 \x01(\x08\x12\x12\n\nmessage_id\x18\x06 \x01(\t\x12\x0f\n\x07wait_ms\x18\x07 \x01(\x03\"o\n\x0fGetStepResponse\x12,\n\x04step\x18\x01 \x01(\x0b\x32\x1e.corndogs_client.v1alpha1.Step\x12\x0c\n\x04uuid\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x11\n\thas_ended\x18\x04 \x01(\x08\"8\n\x0c\x44roppedSteps\x12\r\n\x05names\x18\x01 \x03(\t\x12\x19\n\x11\x63\x61nceled_children\x18\x02 \x03(\t*o\n\tStepOrder\x12\x13\n\x0fSTEP_ORDER_NONE\x10\x00\x12\x19\n\x15STEP_ORDER_SEQUENTIAL\x10\x01\x12\x19\n\x15STEP_ORDER_CONCURRENT\x10\x02\x12\x17\n\x13STEP_ORDER_OPTIONAL\x10\x03*^\n\x08OnCancel\x12\x12\n\x0eON_CANCEL_STOP\x10\x00\x12\x13\n\x0fON_CANCEL_RAISE\x10\x01\x12\x13\n\x0fON_CANCEL_DEFER\x10\x02\x12\x14\n\x10ON_CANCEL_ALWAYS\x10\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"corndogs_client/_proto/steps.proto\x12\x18\x63orndogs_client.v1alpha1\x1a#corndogs_client/_proto/queues.proto\"\x82\x03\n\x04Step\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c\x12\x0e\n\x06source\x18\x03 \x01(\t\x12\x0c\n\x04time\x18\x04 \x01(\x03\x12\x0f\n\x07\x61ttempt\x18\x05 \x01(\x03\x12\x12\n\nchild_uuid\x18\x06 \x01(\t\x12\x15\n\rchild_outcome\x18\x07 \x01(\t\x12\x13\n\x0b\x63hild_error\x18\x08 \x01(\t\x12\x0e\n\x06\x63\x61ller\x18\t \x01(\t\x12\x0e\n\x06number\x18\n \x01(\x03\x12\x36\n\x07\x66\x61ilure\x18\x0b \x01(\x0b\x32%.corndogs_client.v1alpha1.StepFailure\x12\x12\n\nis_handled\x18\x0c \x01(\x08\x12\x13\n\x0bwas_awaited\x18\r \x01(\x08\x12\r\n\x05topic\x18\x0e \x01(\t\x12\x12\n\nmessage_id\x18\x0f \x01(\t\x12\x16\n\x0eis_backing_off\x18\x10 \x01(\x08\x12\x32\n\x05order\x18\x11 \x01(\x0e\x32#.corndogs_client.v1alpha1.StepOrder\"\x1f\n\x08StepPoll\x12\x13\n\x0b\x66rom_number\x18\x01 \x01(\r\"U\n\x0bStepFailure\x12\x12\n\nerror_type\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\r\n\x05\x63ount\x18\x03 \x01(\x03\x12\x12\n\nhas_policy\x18\x04 \x01(\x08\"Z\n\tStepRetry\x12\x14\n\x0cmax_attempts\x18\x01 \x01(\x03\x12\x37\n\x07\x62\x61\x63koff\x18\x02 \x01(\x0b\x32&.corndogs_client.v1alpha1.RetryBackoff\"\x97\x01\n\x0b\x43\x61ughtError\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x36\n\x07\x66\x61ilure\x18\x02 \x01(\x0b\x32%.corndogs_client.v1alpha1.StepFailure\x12\x1d\n\x15\x66\x61llback_max_attempts\x18\x03 \x01(\x03\x12\r\n\x05value\x18\x04 \x01(\x0c\x12\x14\n\x0cis_protected\x18\x05 \x01(\x08\"\xad\x01\n\x10\x42\x65ginStepRequest\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\x0f\n\x07\x61ttempt\x18\x02 \x01(\x03\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x35\n\ton_cancel\x18\x04 \x01(\x0e\x32\".corndogs_client.v1alpha1.OnCancel\x12\x35\n\x06\x63\x61ught\x18\x05 \x03(\x0b\x32%.corndogs_client.v1alpha1.CaughtError\"S\n\x11\x42\x65ginStepResponse\x12,\n\x04step\x18\x01 \x01(\x0b\x32\x1e.corndogs_client.v1alpha1.Step\x12\x10\n\x08warnings\x18\x02 \x03(\t\"\xbe\x02\n\x0fSaveStepRequest\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\x0f\n\x07\x61ttempt\x18\x02 \x01(\x03\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\r\n\x05value\x18\x04 \x01(\x0c\x12\x36\n\x07\x66\x61ilure\x18\x05 \x01(\x0b\x32%.corndogs_client.v1alpha1.StepFailure\x12\x32\n\x05retry\x18\x06 \x01(\x0b\x32#.corndogs_client.v1alpha1.StepRetry\x12\x11\n\tis_marker\x18\x07 \x01(\x08\x12\x14\n\x0chas_diverged\x18\x08 \x01(\x08\x12\x14\n\x0cis_published\x18\t \x01(\x08\x12\x10\n\x08reply_to\x18\n \x01(\t\x12\x32\n\x05order\x18\x0b \x01(\x0e\x32#.corndogs_client.v1alpha1.StepOrder\"@\n\x10SaveStepResponse\x12,\n\x04step\x18\x01 \x01(\x0b\x32\x1e.corndogs_client.v1alpha1.Step\"t\n\x11SignalTaskRequest\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x12\n\nunique_key\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\r\n\x05value\x18\x05 \x01(\x0c\x12\x11\n\tends_wait\x18\x06 \x01(\x08\"T\n\x12SignalTaskResponse\x12,\n\x04step\x18\x01 \x01(\x0b\x32\x1e.corndogs_client.v1alpha1.Step\x12\x10\n\x08\x61\x63\x63\x65pted\x18\x02 \x01(\x08\"Y\n\x0fGetStepsRequest\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\x12\x11\n\tfrom_step\x18\x04 \x01(\t\"\xf8\x01\n\x10GetStepsResponse\x12-\n\x05steps\x18\x01 \x03(\x0b\x32\x1e.corndogs_client.v1alpha1.Step\x12\x31\n\x05waits\x18\x02 \x03(\x0b\x32\".corndogs_client.v1alpha1.OpenWait\x12\x17\n\x0fnext_page_token\x18\x03 \x01(\t\x12\x30\n\x06unread\x18\x04 \x03(\x0b\x32 .corndogs_client.v1alpha1.Unread\x12\x37\n\x07\x64ropped\x18\x05 \x01(\x0b\x32&.corndogs_client.v1alpha1.DroppedSteps\"\x82\x01\n\x08OpenWait\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x64\x65\x61\x64line\x18\x02 \x01(\x03\x12\x12\n\nchild_uuid\x18\x03 \x01(\t\x12\x10\n\x08is_sleep\x18\x04 \x01(\x08\x12\r\n\x05since\x18\x05 \x01(\x03\x12\x12\n\nis_awaited\x18\x06 \x01(\x08\x12\r\n\x05topic\x18\x07 \x01(\t\"5\n\x06Unread\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06source\x18\x02 \x01(\t\x12\r\n\x05\x63ount\x18\x03 \x01(\x03\"\x1c\n\x0bReadSignals\x12\r\n\x05names\x18\x01 \x03(\t\"\x87\x01\n\x0eGetStepRequest\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x12\n\nunique_key\x18\x03 \x01(\t\x12\x0c\n\x04name\x18\x04 \x01(\t\x12\x11\n\tis_prefix\x18\x05 \x01(\x08\x12\x12\n\nmessage_id\x18\x06 \x01(\t\x12\x0f\n\x07wait_ms\x18\x07 \x01(\x03\"o\n\x0fGetStepResponse\x12,\n\x04step\x18\x01 \x01(\x0b\x32\x1e.corndogs_client.v1alpha1.Step\x12\x0c\n\x04uuid\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x11\n\thas_ended\x18\x04 \x01(\x08\"8\n\x0c\x44roppedSteps\x12\r\n\x05names\x18\x01 \x03(\t\x12\x19\n\x11\x63\x61nceled_children\x18\x02 \x03(\t*o\n\tStepOrder\x12\x13\n\x0fSTEP_ORDER_NONE\x10\x00\x12\x19\n\x15STEP_ORDER_SEQUENTIAL\x10\x01\x12\x19\n\x15STEP_ORDER_CONCURRENT\x10\x02\x12\x17\n\x13STEP_ORDER_OPTIONAL\x10\x03*t\n\x08OnCancel\x12\x12\n\x0eON_CANCEL_STOP\x10\x00\x12\x13\n\x0fON_CANCEL_RAISE\x10\x01\x12\x13\n\x0fON_CANCEL_DEFER\x10\x02\x12\x14\n\x10ON_CANCEL_ALWAYS\x10\x03\x12\x14\n\x10ON_CANCEL_STRICT\x10\x04\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'corndogs_client._proto.steps_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_STEPORDER']._serialized_start=2559
-  _globals['_STEPORDER']._serialized_end=2670
-  _globals['_ONCANCEL']._serialized_start=2672
-  _globals['_ONCANCEL']._serialized_end=2766
+  _globals['_STEPORDER']._serialized_start=2577
+  _globals['_STEPORDER']._serialized_end=2688
+  _globals['_ONCANCEL']._serialized_start=2690
+  _globals['_ONCANCEL']._serialized_end=2806
   _globals['_STEP']._serialized_start=102
   _globals['_STEP']._serialized_end=488
   _globals['_STEPPOLL']._serialized_start=490
@@ -40,29 +40,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_BEGINSTEPREQUEST']._serialized_start=857
   _globals['_BEGINSTEPREQUEST']._serialized_end=1030
   _globals['_BEGINSTEPRESPONSE']._serialized_start=1032
-  _globals['_BEGINSTEPRESPONSE']._serialized_end=1097
-  _globals['_SAVESTEPREQUEST']._serialized_start=1100
-  _globals['_SAVESTEPREQUEST']._serialized_end=1418
-  _globals['_SAVESTEPRESPONSE']._serialized_start=1420
-  _globals['_SAVESTEPRESPONSE']._serialized_end=1484
-  _globals['_SIGNALTASKREQUEST']._serialized_start=1486
-  _globals['_SIGNALTASKREQUEST']._serialized_end=1602
-  _globals['_SIGNALTASKRESPONSE']._serialized_start=1604
-  _globals['_SIGNALTASKRESPONSE']._serialized_end=1688
-  _globals['_GETSTEPSREQUEST']._serialized_start=1690
-  _globals['_GETSTEPSREQUEST']._serialized_end=1779
-  _globals['_GETSTEPSRESPONSE']._serialized_start=1782
-  _globals['_GETSTEPSRESPONSE']._serialized_end=2030
-  _globals['_OPENWAIT']._serialized_start=2033
-  _globals['_OPENWAIT']._serialized_end=2163
-  _globals['_UNREAD']._serialized_start=2165
-  _globals['_UNREAD']._serialized_end=2218
-  _globals['_READSIGNALS']._serialized_start=2220
-  _globals['_READSIGNALS']._serialized_end=2248
-  _globals['_GETSTEPREQUEST']._serialized_start=2251
-  _globals['_GETSTEPREQUEST']._serialized_end=2386
-  _globals['_GETSTEPRESPONSE']._serialized_start=2388
-  _globals['_GETSTEPRESPONSE']._serialized_end=2499
-  _globals['_DROPPEDSTEPS']._serialized_start=2501
-  _globals['_DROPPEDSTEPS']._serialized_end=2557
+  _globals['_BEGINSTEPRESPONSE']._serialized_end=1115
+  _globals['_SAVESTEPREQUEST']._serialized_start=1118
+  _globals['_SAVESTEPREQUEST']._serialized_end=1436
+  _globals['_SAVESTEPRESPONSE']._serialized_start=1438
+  _globals['_SAVESTEPRESPONSE']._serialized_end=1502
+  _globals['_SIGNALTASKREQUEST']._serialized_start=1504
+  _globals['_SIGNALTASKREQUEST']._serialized_end=1620
+  _globals['_SIGNALTASKRESPONSE']._serialized_start=1622
+  _globals['_SIGNALTASKRESPONSE']._serialized_end=1706
+  _globals['_GETSTEPSREQUEST']._serialized_start=1708
+  _globals['_GETSTEPSREQUEST']._serialized_end=1797
+  _globals['_GETSTEPSRESPONSE']._serialized_start=1800
+  _globals['_GETSTEPSRESPONSE']._serialized_end=2048
+  _globals['_OPENWAIT']._serialized_start=2051
+  _globals['_OPENWAIT']._serialized_end=2181
+  _globals['_UNREAD']._serialized_start=2183
+  _globals['_UNREAD']._serialized_end=2236
+  _globals['_READSIGNALS']._serialized_start=2238
+  _globals['_READSIGNALS']._serialized_end=2266
+  _globals['_GETSTEPREQUEST']._serialized_start=2269
+  _globals['_GETSTEPREQUEST']._serialized_end=2404
+  _globals['_GETSTEPRESPONSE']._serialized_start=2406
+  _globals['_GETSTEPRESPONSE']._serialized_end=2517
+  _globals['_DROPPEDSTEPS']._serialized_start=2519
+  _globals['_DROPPEDSTEPS']._serialized_end=2575
 # @@protoc_insertion_point(module_scope)

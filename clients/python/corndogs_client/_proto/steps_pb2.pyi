@@ -20,6 +20,7 @@ class OnCancel(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ON_CANCEL_RAISE: _ClassVar[OnCancel]
     ON_CANCEL_DEFER: _ClassVar[OnCancel]
     ON_CANCEL_ALWAYS: _ClassVar[OnCancel]
+    ON_CANCEL_STRICT: _ClassVar[OnCancel]
 STEP_ORDER_NONE: StepOrder
 STEP_ORDER_SEQUENTIAL: StepOrder
 STEP_ORDER_CONCURRENT: StepOrder
@@ -28,6 +29,7 @@ ON_CANCEL_STOP: OnCancel
 ON_CANCEL_RAISE: OnCancel
 ON_CANCEL_DEFER: OnCancel
 ON_CANCEL_ALWAYS: OnCancel
+ON_CANCEL_STRICT: OnCancel
 
 class Step(_message.Message):
     __slots__ = ("name", "value", "source", "time", "attempt", "child_uuid", "child_outcome", "child_error", "caller", "number", "failure", "is_handled", "was_awaited", "topic", "message_id", "is_backing_off", "order")
@@ -122,10 +124,12 @@ class BeginStepRequest(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., name: _Optional[str] = ..., on_cancel: _Optional[_Union[OnCancel, str]] = ..., caught: _Optional[_Iterable[_Union[CaughtError, _Mapping]]] = ...) -> None: ...
 
 class BeginStepResponse(_message.Message):
-    __slots__ = ("step",)
+    __slots__ = ("step", "warnings")
     STEP_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     step: Step
-    def __init__(self, step: _Optional[_Union[Step, _Mapping]] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, step: _Optional[_Union[Step, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SaveStepRequest(_message.Message):
     __slots__ = ("uuid", "attempt", "name", "value", "failure", "retry", "is_marker", "has_diverged", "is_published", "reply_to", "order")

@@ -11,7 +11,9 @@ from .._proto import corndogs_pb2 as pb
 from .._proto import looking_pb2, queues_pb2
 from .._runtime.frozen import draft_class
 from .._serialization.values import AppValues
+from .._status import Code
 from ..codec import Codec, Json
+from ..errors import InvalidArgument
 from ..model import Claim, Part, Progress, RetryBackoff, Run, Submit, Task
 from . import scalars
 from .outbox import new_uuid
@@ -26,8 +28,8 @@ _MAX_NAME_BYTES = 255
 # The server would drop a larger result, or reject the whole message.
 MAX_RESULT_BYTES = 65_536
 _MAX_CHILD_RESULT_BYTES = 256 << 10
-# The maximum number of tasks that one completion can submit, and the maximum size of its message.
-_MAX_NEXT_TASKS = 1000
+# The maximum number of tasks that one call or completion can submit, and the maximum size of its message.
+MAX_BATCH = 1000
 _MAX_NEXT_BYTES = 4 << 20
 _TaskDraft = draft_class(Task)
 
@@ -119,6 +121,15 @@ def submit(wanted: Submit, codec: Codec[Any]) -> pb.SubmitTaskRequest:
     if not isinstance(wanted, Submit):
         raise TypeError(f"expected a Submit or the result of function.task(…), got {wanted!r}")
     return wanted._to_request(codec)
+
+
+def check_batch_size(count: int) -> None:
+    """Rejects more tasks than the server submits atomically."""
+    if count > MAX_BATCH:
+        raise InvalidArgument(
+            f"tasks: at most {MAX_BATCH} can be submitted atomically, got {count}; pass atomic=False to submit them in batches",
+            Code.INVALID_ARGUMENT,
+        )
 
 
 def after(then: Submit, parts: Sequence[str | UUID]) -> Submit:
@@ -224,8 +235,8 @@ def complete_gathered(
     if then is not None:
         wanted = [as_join_part(part) for part in parts]
         wanted.append(after(then, [part.uuid for part in wanted]))
-    if len(wanted) > _MAX_NEXT_TASKS:
-        raise ValueError(f"gather: at most {_MAX_NEXT_TASKS} next tasks are allowed, got {len(wanted)}")
+    if len(wanted) > MAX_BATCH:
+        raise ValueError(f"gather: at most {MAX_BATCH} next tasks are allowed, got {len(wanted)}")
     request = complete(held, wanted.pop() if wanted else None, codec, result)
     request.further_tasks.extend(submit(part, codec) for part in wanted)
     return within_message_size(request)

@@ -11,7 +11,7 @@ from concurrent.futures import Future
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Any, NoReturn, Protocol
+from typing import Any, Literal, NoReturn, Protocol
 
 from .._proto import corndogs_pb2 as pb
 from .._proto import steps_pb2
@@ -28,6 +28,8 @@ from . import branches, names
 from .cancel_state import BRANCHES, UNPROTECTED, CancelState
 from .failures import RaisedErrors, leaves
 from .order import Order
+
+HandlesCancel = bool | Literal["strict"]
 
 deferring_cancel: ContextVar["Journal | None"] = ContextVar("corndogs_uncancelable", default=None)
 thread_context.inherited_variables.append(deferring_cancel)
@@ -55,11 +57,13 @@ class Attempt:
     cancellation: Cancellation = field(default_factory=Cancellation)
     has_recovery: bool = True
     """Whether the server has the capability `step_recovery`."""
-    handles_cancel: bool = False
+    handles_cancel: HandlesCancel = False
     fallback_max_attempts: int = 0
     has_order: bool = True
     """Whether it has `step_order`."""
     time_limit: timedelta | None = None
+    has_strict_cancel: bool = True
+    """Whether it has `strict_cancel`."""
 
 
 class Journal:
@@ -75,6 +79,7 @@ class Journal:
         """Whether the server has reset the task's count of failures."""
         self.order = Order(self.values, self.names)
         self.cancel_state = CancelState()
+        self.is_strict = attempt.handles_cancel == "strict" and attempt.has_order
         self.polled_at = now()
         self.is_polling = False
         self.interruption: Suspended | None = None
@@ -93,6 +98,8 @@ class Journal:
             self.order.release_cancellation(self.values[BRANCHES].number)
         if attempt.handles_cancel and not attempt.has_recovery:
             self.warn("handles_cancel has no effect until the cluster version is 6")
+        elif attempt.handles_cancel == "strict" and not self.is_strict:
+            self.warn('handles_cancel="strict" raises Canceled only once until the cluster version is 7')
 
     def warn(self, text: str) -> None:
         """Logs a warning once for each function."""
@@ -118,6 +125,8 @@ class Journal:
             return steps_pb2.ON_CANCEL_STOP
         if defers or deferring_cancel.get() is self or self.enclosing_step:
             return steps_pb2.ON_CANCEL_DEFER
+        if self.is_strict:
+            return steps_pb2.ON_CANCEL_STRICT if self.attempt.has_strict_cancel else steps_pb2.ON_CANCEL_ALWAYS
         is_unaware = self.attempt.has_order and not self.cancel_state.was_raised
         return steps_pb2.ON_CANCEL_ALWAYS if is_unaware else steps_pb2.ON_CANCEL_RAISE
 
@@ -242,11 +251,16 @@ class Journal:
             ended = await self.enter(request.name, blocks)
             try:
                 if not request.is_marker:
-                    await self.begin(request.name, blocks, has_function=False)
-                await self.confirmed(self.save(request), blocks)
+                    await self.begin(request.name, blocks, has_function=self.is_strict)
+                if not self.is_final(request.name):
+                    await self.confirmed(self.save(request), blocks)
             finally:
                 self.leave(ended)
         return self.values[request.name]
+
+    async def mark(self, name: str, blocks: bool) -> int:
+        """Saves a marker, and returns its number."""
+        return (await self.write(SaveStepRequest(name=name, value=b"true", is_marker=True), blocks)).number
 
     def parked(self) -> "set[asyncio.Task[object]]":
         """The asyncio tasks that are inside an operation."""
@@ -305,7 +319,11 @@ class Journal:
 
     def send(self, act: pb.WorkAct) -> "Future[None]":
         """Sends an operation, and records its response even if the caller is cancelled in the meantime."""
-        if any(each.HasField("failure") for each in (*act.begin_step.caught, *act.suspend.caught)):
+        caught = (*act.begin_step.caught, *act.suspend.caught)
+        if self.is_strict and not self.attempt.has_strict_cancel:
+            for each in caught:
+                each.is_protected = True
+        if any(each.HasField("failure") for each in caught):
             self.warn("a step whose error was caught may run again in a replay; run it with job.retrying(…).step")
         if act.HasField("suspend"):
             act.suspend.order = self.step_order()

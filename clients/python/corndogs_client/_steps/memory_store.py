@@ -13,6 +13,7 @@ from .._proto.queues_pb2 import RetryBackoff
 from .._proto.steps_pb2 import (
     ON_CANCEL_ALWAYS,
     ON_CANCEL_RAISE,
+    ON_CANCEL_STRICT,
     STEP_ORDER_OPTIONAL,
     STEP_ORDER_SEQUENTIAL,
     BeginStepRequest,
@@ -20,6 +21,9 @@ from .._proto.steps_pb2 import (
     SaveStepRequest,
     Step,
 )
+from .._protocol.wire import FUNCTION
+from .._runtime.event_loops import now
+from .._runtime.warn_once import warn_once
 from .._serialization.values import VALUES
 from ..errors import StepError, Suspended
 from ..model import Task
@@ -28,6 +32,10 @@ from .journal import Attempt, Journal, saves_value
 
 MAX_TOTAL_BYTES = 4 << 20
 _TOO_LARGE = "the values of a task may total at most 4 MiB"
+_POSTPONED = (
+    "continues with its steps, because its handler has caught an error; choose strict cancellation, and put "
+    "compensations inside `uncancelable`"
+)
 _DEFAULT_BACKOFF = RetryBackoff(initial=1, cap=300)
 _MAX_OPENED_LOSERS = 32
 _MAX_DELAY_S = 365 * 86_400
@@ -79,6 +87,8 @@ class MemoryStore:
         self.outcome = self.error = ""
         """Empty while the task is live."""
         self.handles_cancel = self.is_canceling = self.was_told = False
+        self.saved_at = 0.0
+        """When a step last restarted the time limit, in real time."""
         self._is_compensating = False
         self._order, self._opened_losers = STEP_ORDER_SEQUENTIAL, 0
         self._clock = clock
@@ -92,6 +102,8 @@ class MemoryStore:
                 steps = self._suspend(act.suspend)
             else:
                 steps = [self._begin(act.begin_step) if act.HasField("begin_step") else self._save(act.save_step)]
+        if saves_value(act):
+            self.saved_at = now()
         response: Future[Sequence[Step]] = Future()
         if self.suspension is not None or (self._replays and saves_value(act)):
             response.set_exception(Suspended("the task is suspended"))
@@ -126,14 +138,20 @@ class MemoryStore:
         step = self.values.get(request.name, Step())
         later = (each for each in self.values.values() if each.number > step.number and each.source != "canceled")
         must_run = step.failure.count and not step.failure.has_policy and any(later)
-        if not self._is_final(request.name) and not must_run and self._may_tell(request.on_cancel):
-            self.was_told = True
-            return self.write(request.name, "canceled")
+        is_due = request.on_cancel in (ON_CANCEL_ALWAYS, ON_CANCEL_RAISE) and not self.was_told
+        if self.is_canceling and self._is_compensating and is_due:
+            warn_once(f"a canceled task of {self.task.metadata.get(FUNCTION)!r} {_POSTPONED}")
+        if not self._is_final(request.name) and self._may_tell(request.on_cancel):
+            if not must_run:
+                self.was_told = True
+                return self.write(request.name, "canceled")
+            if request.on_cancel == ON_CANCEL_STRICT:
+                return self.write(request.name, "failure", failure=step.failure, value=step.value, is_handled=True)
         return self.values.get(request.name) or self.write(request.name, "pending")
 
     def _may_tell(self, on_cancel: int) -> bool:
         is_due = on_cancel == ON_CANCEL_ALWAYS or (on_cancel == ON_CANCEL_RAISE and not self.was_told)
-        return self.is_canceling and is_due and not self._is_compensating
+        return self.is_canceling and (on_cancel == ON_CANCEL_STRICT or (is_due and not self._is_compensating))
 
     def _record_caught(self, errors: Iterable[CaughtError]) -> None:
         for caught in errors:

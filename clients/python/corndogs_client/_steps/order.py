@@ -8,6 +8,7 @@ import math
 import threading
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import Future
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
 
@@ -66,11 +67,20 @@ class Operation:
         if self.blocks or event.done():
             concurrent.futures.wait([event], timeout_s)
         else:
-            waiter = asyncio.wrap_future(event)
-            waiter.add_done_callback(asyncio.Future.exception)
+            waiter = asyncio.get_running_loop().create_future()
+            event.add_done_callback(lambda _: self._resolve(waiter))
             await asyncio.wait([waiter], timeout=timeout_s)
         if event.done():
             event.result()
+
+    def _resolve(self, waiter: "asyncio.Future[None]") -> None:
+        # The loop may be closed by now.
+        with suppress(RuntimeError):
+            if threading.get_ident() == self.thread:
+                # Unlike the call below, this stays in the handler's own turns.
+                waiter.set_result(None)
+            else:
+                waiter.get_loop().call_soon_threadsafe(waiter.set_result, None)
 
 
 class Order:

@@ -7,13 +7,11 @@ from collections.abc import Sequence
 from functools import partial
 from typing import NoReturn
 
-from .._proto.steps_pb2 import ON_CANCEL_RAISE, SaveStepRequest
 from .._runtime.event_loops import now
 from ..errors import Canceled, Suspended
-from . import branches, suspension
-from .cancel_state import BRANCHES, UNPROTECTED
+from . import branches, lenient_cancel, own_turns, suspension
+from .cancel_state import BRANCHES
 from .journal import Journal, deferring_cancel
-from .names import MAX_NAMES
 from .order import Operation
 
 _POLL_S = 0.01
@@ -30,7 +28,8 @@ class InProgress:
     ) -> None:
         self._journal = journal
         self._own = Operation(names, None if blocks else asyncio.current_task(), needs_all, journal.keeps_order(blocks))
-        self._own.outlives_handler = not is_wait or deferring_cancel.get() is journal
+        # Under the strict rule, a wait soon raises Canceled, and its branch may then compensate.
+        self._own.outlives_handler = not is_wait or journal.is_strict or deferring_cancel.get() is journal
 
     async def __aenter__(self) -> Operation:
         journal, order = self._journal, self._journal.order
@@ -63,6 +62,7 @@ async def take(journal: Journal, own: Operation) -> None:
             await branches.yield_turns(_FIRST_TURNS)
             if order.has_branches:
                 await branches.yield_turns()
+                await own_turns.begin()
         with journal.lock:
             delay_s = _delay_s(journal, own) if was_head and order.head is own else None
             has_gap = len(order.operations) > 1 and own.position[0] > order.horizon
@@ -128,11 +128,11 @@ async def _release_cancellation(journal: Journal, own: Operation) -> None:
 
 async def _mark_branches(journal: Journal, blocks: bool) -> None:
     with journal.lock:
-        has_branches = journal.order.has_branches or bool(_other_tasks(journal))
+        has_branches = journal.is_strict or journal.order.has_branches or bool(_other_tasks(journal))
         has_branches |= not branches.current() and journal.attempt.cancellation.root != threading.get_ident()
         # With later values, an earlier run has continued from here without the marker.
         needs_marker = has_branches and not journal.order.expects_before(math.inf)
-    number = await _mark(journal, BRANCHES, blocks) if needs_marker else -1
+    number = await journal.mark(BRANCHES, blocks) if needs_marker else -1
     with journal.lock:
         journal.order.release_cancellation(number)
 
@@ -141,10 +141,6 @@ def _other_tasks(journal: Journal) -> "set[asyncio.Task[object]]":
     """The handler's other asyncio tasks, except those that only wait for them."""
     caller = branches.current()
     return {*journal.parked(), *branches.busy(())} - {caller} if caller else set()
-
-
-async def _mark(journal: Journal, name: str, blocks: bool) -> int:
-    return (await journal.write(SaveStepRequest(name=name, value=b"true", is_marker=True), blocks)).number
 
 
 async def raise_canceled(journal: Journal, own: Operation, error: Canceled) -> NoReturn:
@@ -159,11 +155,11 @@ async def raise_canceled(journal: Journal, own: Operation, error: Canceled) -> N
         await _mark_branches(journal, own.blocks)
     if not state.was_raised and BRANCHES in journal.values and (caller := branches.current()):
         tasks = {caller, *_other_tasks(journal)}
-        state.unaware = tasks - {journal.attempt.cancellation.root}
+        state.unaware = {task for task in tasks if task is not journal.attempt.cancellation.root}
         for task in tasks:
             branches.shield_from_task_groups(task, partial(_may_compensate, journal), journal.parked)
     state.was_raised = True
-    _tell_caller(journal)
+    lenient_cancel.tell_caller(journal)
     raise error
 
 
@@ -175,52 +171,11 @@ def _may_compensate(journal: Journal) -> bool:
     return not journal.is_over and (is_recent or suspension.is_compensating(journal))
 
 
-def _tell_caller(journal: Journal) -> None:
-    # A pool's thread keeps its context for the next branch.
-    if branches.current() or journal.attempt.cancellation.root == threading.get_ident():
-        journal.cancel_state.tell_caller()
-
-
-def enter_uncancelable(journal: Journal) -> None:
-    state = journal.cancel_state
-    if state.was_raised:
-        state.is_protected = True
-        if state.caller_knows() or journal.attempt.cancellation.root in (branches.current(), threading.get_ident()):
-            _tell_caller(journal)
-    if journal.attempt.has_order and journal.order.operations and not journal.enclosing_step:
-        journal.errors.protect()
-
-
-async def refuse_if_canceled(journal: Journal, has_begun: bool, blocks: bool) -> None:
-    """Raises Canceled in a branch that was elsewhere when the others were told, for example behind a semaphore."""
-    state = journal.cancel_state
-    if BRANCHES not in journal.values or journal.on_cancel() != ON_CANCEL_RAISE:
-        return
-    if state.caller_knows():
-        _tell_caller(journal)
-        return
-    is_unaware = branches.current() in state.unaware
-    if has_begun or (UNPROTECTED in journal.values and not is_unaware):
-        return
-    state.refusals += not is_unaware
-    if state.refusals > MAX_NAMES:
-        await _restart_unprotected(journal, blocks)
-    _tell_caller(journal)
-    raise Canceled
-
-
-async def _restart_unprotected(journal: Journal, blocks: bool) -> NoReturn:
-    journal.warn("steps that follow a cancellation are assumed to compensate; put compensations in job.uncancelable()")
-    await _mark(journal, UNPROTECTED, blocks)
-    journal.interrupt("the handler compensates outside `uncancelable`")
-
-
 async def finish(journal: Journal, blocks: bool) -> None:
     """Ends a canceled handler. `asyncio.gather` raises its first error while the other branches still compensate."""
     if not journal.cancel_state.was_raised or BRANCHES not in journal.values:
         return
-    state = journal.cancel_state
-    state.has_handler_ended = True
+    journal.cancel_state.has_handler_ended = True
     while not blocks and not journal.is_over:
         await branches.settle(
             lambda: not suspension.is_compensating(journal), lambda: {*journal.parked(), asyncio.current_task()}
@@ -229,6 +184,5 @@ async def finish(journal: Journal, blocks: bool) -> None:
             break
         # Unlike a sleep, this doesn't count as a busy branch.
         await asyncio.wait([asyncio.Future()], timeout=_POLL_S)
-    if state.refusals and not state.is_protected and not journal.is_over:
-        await _restart_unprotected(journal, blocks)
+    await lenient_cancel.restart_if_unprotected(journal, blocks)
     journal.check_open()

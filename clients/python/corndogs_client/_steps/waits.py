@@ -10,7 +10,7 @@ from .._proto.steps_pb2 import SaveStepRequest, Step
 from .._protocol import scalars, wire
 from ..errors import Canceled, ChildFailed, ChildResultMissing, StepError, WaitTimeout
 from ..model import DefaultPriority, Submit
-from . import names, races, step_values, suspension, turns
+from . import lenient_cancel, names, races, step_values, suspension, turns
 from .cancel_state import BRANCHES
 from .journal import Journal
 from .order import Operation
@@ -72,7 +72,7 @@ class Waits:
 
     async def one(self, event: Alternative, timeout: timedelta | None = None, default: Any = NO_DEFAULT) -> Any:
         journal, request = self._journal, self._request(event, timeout)
-        await turns.refuse_if_canceled(journal, self._ended_in_time(event.name), self._blocks)
+        await lenient_cancel.refuse_if_canceled(journal, self._ended_in_time(event.name), self._blocks)
         journal.reserve(event.name)
         if timeout is not None and event.name in journal.names.started_children:
             raise StepError(f"the child {event.name!r} has started without a timeout; race it against a Sleep instead")
@@ -89,7 +89,7 @@ class Waits:
     async def call_all(self, name: str, tasks: Iterable[Submit]) -> list[Any]:
         journal, children = self._journal, [Child(f"{name}/{number}", task) for number, task in enumerate(tasks)]
         child_names = [child.name for child in children]
-        await turns.refuse_if_canceled(journal, all(map(self._ended_in_time, child_names)), self._blocks)
+        await lenient_cancel.refuse_if_canceled(journal, all(map(self._ended_in_time, child_names)), self._blocks)
         for each in (name, *child_names):
             journal.reserve(each)
         if not children:
@@ -107,7 +107,7 @@ class Waits:
     async def first(self, name: str, alternatives: Sequence[Alternative]) -> Winner:
         journal = self._journal
         names.check(name)
-        await turns.refuse_if_canceled(journal, journal.is_final(name), self._blocks)
+        await lenient_cancel.refuse_if_canceled(journal, journal.is_final(name), self._blocks)
         journal.reserve(name)
         requests = {request.name: request for request in map(self._request, alternatives)}
         if not requests or len({name, *requests}) <= len(alternatives):
@@ -129,7 +129,7 @@ class Waits:
         journal.check_between_steps(f"start {name!r}")
         request = pb.SuspendTaskRequest(waits=[self._request(child)], keeps_lease=True)
         has_begun = self._has_own_value(name) if name in journal.values else name in journal.names.stored
-        await turns.refuse_if_canceled(journal, has_begun, self._blocks)
+        await lenient_cancel.refuse_if_canceled(journal, has_begun, self._blocks)
         if name in journal.names.started_children or name in journal.names.used:
             raise names.used_twice(name)
         journal.names.started_children.add(name)

@@ -11,7 +11,7 @@ from .._runtime.event_loops import now
 from .._status import Code, TryFailed
 from .._transport.nodes import KEY_HEADER, RETRIED, Call, Failure, Nodes, new_key
 from ..model import Task
-from . import placeholder
+from . import placeholder, shared_keys
 
 W = TypeVar("W")
 
@@ -127,6 +127,7 @@ class Submitter:
             failure = outcome if isinstance(outcome, Failure) else None
             outcome = pb.SubmitTaskResponse.FromString(await self._nodes.finish(self._call(submit), failure))
         payload = placeholder.payload(outcome.task, submit.request, submit.placeholder)
+        shared_keys.log_warnings(outcome.warnings)
         return wire.task(outcome.task, existing=outcome.existing, payload=payload, submitted=True)
 
 

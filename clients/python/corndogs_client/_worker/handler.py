@@ -8,13 +8,14 @@ import threading
 import traceback
 from collections import deque
 from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
 from functools import partial
 from queue import SimpleQueue
 from typing import Any, Generic, TypeVar
 
 from .._runtime import event_loops, sentry, tracing
 from .._runtime.job_context import running, set_current_job
-from .._steps import turns
+from .._steps import own_turns, turns
 from ..codec import Codec
 from ..errors import Suspended
 from ..job import Job
@@ -102,6 +103,10 @@ class Handler(Generic[T]):
         if isinstance(self._function, Dispatcher):
             self._function.open(loop)
 
+    def lifespan(self) -> AbstractAsyncContextManager[Any]:
+        """Returns the context in which this process runs the function."""
+        return self._function.lifespan() if isinstance(self._function, Dispatcher) else nullcontext()
+
     def start(self, tasks: list[HeldTask]) -> None:
         """Runs the function on a task or a batch, and passes each outcome to `held.end`."""
         held = tasks[0]
@@ -132,6 +137,8 @@ class Handler(Generic[T]):
     async def _await(self, held: HeldTask) -> Any:
         job = self._job(held)
         set_current_job(job)
+        if held.steps:
+            await own_turns.begin()
         try:
             return await _with_branches(held, self._function(job))
         except (Exception, Suspended, asyncio.CancelledError):

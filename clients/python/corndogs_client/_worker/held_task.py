@@ -61,7 +61,7 @@ class HeldTask:
     """
 
     _lock = threading.Lock()
-    has_recovery = has_order = False
+    has_recovery = has_order = has_strict_cancel = False
     """Whether the server has the capability `step_recovery`."""
     open_waits: Sequence[str] = ()
     saved_at = 0.0
@@ -213,7 +213,8 @@ class HeldTask:
     def attempt(self, codec: Codec[Any]) -> Attempt:
         """Returns what its journal starts with."""
         options = self.has_recovery, self.policy.handles_cancel, self.policy.max_attempts, self.has_order
-        return Attempt(self.task, codec, self.steps, self.open_waits, self.cancelled, *options, self.policy.time_limit)
+        more = self.policy.time_limit, self.has_strict_cancel
+        return Attempt(self.task, codec, self.steps, self.open_waits, self.cancelled, *options, *more)
 
     def notify(self, is_worker_stopping: bool = False, is_task_canceling: bool = False) -> None:
         """Informs its durable steps, without interrupting its function."""

@@ -126,6 +126,7 @@ class Leases:
             if not earlier.began and earlier.task.attempt < held.task.attempt:
                 earlier.withdraw()
         held.has_order = "step_order" in self.session.server.capabilities
+        held.has_strict_cancel = "strict_cancel" in self.session.server.capabilities
         held.has_recovery = "step_recovery" in self.session.server.capabilities
         is_late = is_late or held.since < self._doubt_leases_until
         if is_late or held.task.step_count or _legacy.may_omit_failures(message, self.session.server.capabilities):

@@ -7,6 +7,7 @@ from typing import Any
 from .._runtime import event_loops, logs
 from .._runtime.event_loops import wait_first
 from .handler import Handler
+from .health import STUCK_S, Health
 from .held_task import CLEAN_UP_S, HeldTask, State
 from .leases import BLOCKED_S, Leases
 
@@ -31,6 +32,7 @@ class Link:
         self._stopping = asyncio.Event()
         self._grace_over = leases.reporter.grace_over
         self._is_hurried = asyncio.Event()
+        self._has_started = False
         self._grace_timer: asyncio.TimerHandle | None = None
         self._pinged_at: float | None = None
         """When the outstanding ping was sent to the application's event loop."""
@@ -40,7 +42,7 @@ class Link:
         if self.leases.is_stopping:
             self.ended.set()
             return
-        self.leases.checked_at = event_loops.now()
+        self.leases.checked_at, self._has_started = event_loops.now(), True
         monitoring = asyncio.create_task(self._monitor())
         streaming = asyncio.create_task(self._stream.run())
         try:
@@ -57,6 +59,19 @@ class Link:
             self.leases.runner.close()
             await logs.Log.written()
             self.ended.set()
+
+    def health(self) -> Health:
+        """Thread-safe."""
+        now, pinged_at, slots = event_loops.now(), self._pinged_at, self.leases.slots
+        if not self._has_started or self.ended.is_set():
+            return Health("the worker is not running")
+        if now - self.leases.checked_at > STUCK_S + self.leases.tick_s:
+            return Health(f"the worker's own thread has not run for {now - self.leases.checked_at:.0f} s")
+        if pinged_at is not None and now - pinged_at > STUCK_S:
+            return Health(f"the event loop has been blocked for {now - pinged_at:.0f} s")
+        if 0 < slots.concurrency <= slots.occupied:
+            return Health(f"all {slots.concurrency} slots are occupied by handlers whose attempts have ended")
+        return Health()
 
     def resize(self, concurrency: int) -> None:
         """Changes the number of usable slots."""

@@ -3,10 +3,12 @@
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
+from .._steps.journal import HandlesCancel
 from ..model import RetryBackoff, Task
 from .dead_hook import DeadHook
 
@@ -33,7 +35,7 @@ class Policy:
     max_attempts: int = 0
     batch: BatchPolicy | None = None
     on_dead: DeadHook | None = None
-    handles_cancel: bool = False
+    handles_cancel: HandlesCancel = False
     at_most_once: bool = False
     """Whether a task must not be delivered again after its lease has expired."""
 
@@ -43,6 +45,10 @@ class Dispatcher(ABC):
 
     def open(self, loop: asyncio.AbstractEventLoop) -> None:  # noqa: B027  # It is optional.
         """Receives the application's event loop, before the first task."""
+
+    def lifespan(self) -> AbstractAsyncContextManager[Any]:
+        """Returns the context in which a process runs the functions."""
+        return nullcontext()
 
     @abstractmethod
     def policy(self, task: Task) -> Policy:

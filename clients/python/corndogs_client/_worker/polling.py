@@ -111,7 +111,7 @@ class Poller:
         if not answer.HasField("step" if is_step else "task"):
             return pb.WorkAnswer(code=Code.NOT_FOUND)
         if is_step:
-            return pb.WorkAnswer(steps=[answer.step])
+            return pb.WorkAnswer(steps=[answer.step], warnings=getattr(answer, "warnings", ()))
         if what == "extend":
             return pb.WorkAnswer(is_canceling=answer.task.is_canceling, is_reserved=answer.task.is_reserved)
         if what == "suspend":

@@ -13,7 +13,12 @@ use corndogs_clock::version;
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 20] = [
+const REQUIREMENTS: [Requirement; 21] = [
+    (
+        uses_strict_cancel,
+        version::STRICT_CANCEL,
+        "ON_CANCEL_STRICT requires cluster version 8; finish the upgrade of all nodes and retry",
+    ),
     (
         |kind| matches!(kind, Kind::SetQueue(set) if set.has_due_order()),
         version::DUE_ORDER,
@@ -216,6 +221,15 @@ fn uses_step_recovery(kind: &Kind) -> bool {
                 || !suspend.caught.is_empty()
                 || suspend.waits.iter().any(is_new)
         }
+        _ => false,
+    }
+}
+
+fn uses_strict_cancel(kind: &Kind) -> bool {
+    let strict = i32::from(OnCancel::Strict);
+    match kind {
+        Kind::BeginStep(begin) => begin.on_cancel == strict,
+        Kind::Suspend(suspend) => suspend.waits.iter().any(|wait| wait.on_cancel == strict),
         _ => false,
     }
 }

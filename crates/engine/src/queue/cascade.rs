@@ -124,6 +124,8 @@ struct ChangedPart {
 struct Cascade {
     /// Tasks that were just submitted to a canceled run.
     unwanted: VecDeque<Uuid>,
+    /// Holders of unique keys that have new followers.
+    overtaken: VecDeque<unique_keys::Overtaken>,
     runs: runs::RunDeltas,
     /// Tasks that have ended or died while another task waits for their unique key.
     ended: VecDeque<unique_keys::EndedHolder>,
@@ -154,6 +156,8 @@ impl Cascade {
             store.record(kept)?;
         }
         self.ended.extend(unique_keys::ended_holder(&change));
+        self.overtaken
+            .extend(unique_keys::overtaken_by(&*store, &change));
         match (joins::changed_part(&*store, &change)?, &change) {
             (Some(_), Change::Link { key, .. }) if retained_parts::is_enabled(&*store) => {
                 self.new_links.push_back(*key);
@@ -234,6 +238,8 @@ impl Cascade {
             }
             let changes = if let Some(ended) = self.ended.pop_front() {
                 unique_keys::release_key(&*store, ended)?
+            } else if let Some(overtaken) = self.overtaken.pop_front() {
+                Vec::from_iter(overtaken.plan(&*store)?)
             } else if let Some(task) = self.stopped.pop_front() {
                 let task = store.live(task)?;
                 Vec::from_iter(task.and_then(|task| cancellation::cancel_softly(&*store, task)))

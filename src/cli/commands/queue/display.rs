@@ -10,9 +10,13 @@ use crate::cli::output::terminal::add_script_fields;
 use crate::cli::output::text_format::{self, format_pairs, format_pause_details};
 use crate::proto::v1alpha1::QueueSettings;
 
-pub fn format_settings(settings: &QueueSettings) -> String {
+/// `retries` is the server's summary of the retry policy.
+pub fn format_settings(settings: &QueueSettings, retries: &str) -> String {
     let mut pairs = vec![("queue", escape_name(&settings.queue))];
     pairs.extend(non_default_settings(settings));
+    if settings.default_retry_backoff.is_some() && !retries.is_empty() {
+        pairs.push(("retries", escape_control(retries)));
+    }
     let limits = [
         ("max_in_flight", settings.max_in_flight),
         ("max_claims_per_s", settings.max_claims_per_s),

@@ -116,7 +116,7 @@ fn format_details(details: &QueueDetails) -> String {
     let mut text = response
         .settings
         .as_ref()
-        .map(format_settings)
+        .map(|settings| format_settings(settings, &response.retries))
         .unwrap_or_default();
     let is_inherited = response
         .settings

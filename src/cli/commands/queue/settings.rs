@@ -424,7 +424,7 @@ async fn update_settings(
         let limits = limits.iter().map(rate_limit::describe_limit);
         let limits = limits.map(|limit| format_section("limits", &limit));
         settings
-            .map(format_settings)
+            .map(|settings| format_settings(settings, &response.retries))
             .into_iter()
             .chain(limits)
             .collect()

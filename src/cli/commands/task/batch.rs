@@ -69,6 +69,7 @@ impl SubmitTasks {
             .client
             .mutate(request, TaskService::submit_tasks)
             .await?;
+        corndogs_console::notice::print_warnings(&response.warnings);
         let answer = self
             .client
             .render(&response, |r| join_blocks(r.tasks.iter().map(format_task)))?;

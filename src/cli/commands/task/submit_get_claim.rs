@@ -6,7 +6,7 @@ use clap::Args;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_control;
 use corndogs_console::escape::shell_quote;
-use corndogs_console::notice::print_note;
+use corndogs_console::notice::{print_note, print_warnings};
 
 use super::lookup::TaskLookup;
 use super::rerun::describe_retention;
@@ -100,7 +100,14 @@ impl SubmitTask {
             .client
             .mutate(request, TaskService::submit_task)
             .await?;
+        print_warnings(&response.warnings);
         if let (Some(limit), Some(task)) = (self.wait.wait, &response.task) {
+            if response.existing && !response.warnings.is_empty() {
+                return Err(CommandError::Failed(format!(
+                    "there is no result to wait for: task {} of another function has this unique key",
+                    task.uuid
+                )));
+            }
             print_note(&format!("waiting for task {}", task.uuid));
             return wait_for_result::wait_for_task(&self.client.client, &task.uuid, limit).await;
         }
@@ -186,6 +193,9 @@ fn task_fields(response: &GetTaskResponse) -> Vec<(&'static str, String)> {
     let has_own_retries = is_frameworks && is_terminal();
     if has_own_retries {
         fields.retain(|(name, _)| !["max_attempts", "retry_backoff"].contains(name));
+    }
+    if !is_frameworks && !response.retries.is_empty() {
+        fields.push(("retries", escape_control(&response.retries)));
     }
     let failures = match task.max_attempts {
         _ if has_own_retries => task.failed_attempts.to_string(),

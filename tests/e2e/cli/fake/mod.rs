@@ -410,7 +410,10 @@ impl CorndogsService for FakeServer {
             .into_iter()
             .map(submitted_task)
             .collect();
-        Ok(Response::new(SubmitTasksResponse { tasks }))
+        Ok(Response::new(SubmitTasksResponse {
+            tasks,
+            ..Default::default()
+        }))
     }
 
     async fn get_next_tasks(
@@ -517,7 +520,10 @@ impl CorndogsService for FakeServer {
             rate_limit: None,
         };
         let settings = Some(settings);
-        Ok(Response::new(SetQueueResponse { settings }))
+        Ok(Response::new(SetQueueResponse {
+            settings,
+            ..Default::default()
+        }))
     }
 
     async fn set_limit(&self, request: Request<SetLimitRequest>) -> RpcResult<GetLimitsResponse> {

@@ -10,6 +10,48 @@ use crate::store::rows::Backoff;
 const NS_PER_S: i128 = 1_000_000_000;
 /// The maximum delay, which ends beyond the range of the clock.
 const MAX_DELAY_NS: i128 = i64::MAX as i128;
+/// The cap that the API stores for a backoff without one.
+const NO_CAP_S: i64 = 365 * 86_400;
+
+/// The attempts that the client libraries send by default.
+pub const LIBRARY_ATTEMPTS: i64 = 25;
+/// The backoff that they send by default. Changing its cap or jitter needs a new cluster version.
+pub const LIBRARY_BACKOFF: Backoff = Backoff {
+    initial_s: 1,
+    cap_s: 3600,
+    factor_percent: 200,
+    jitter_percent: 20,
+};
+
+/// Completes a backoff for which neither a cap nor the attempts were chosen. The default attempts would otherwise take years.
+pub fn with_default_cap(backoff: Backoff) -> Backoff {
+    if backoff.cap_s != NO_CAP_S {
+        return backoff;
+    }
+    Backoff {
+        cap_s: LIBRARY_BACKOFF.cap_s.max(backoff.initial_s),
+        jitter_percent: match backoff.jitter_percent {
+            0 => LIBRARY_BACKOFF.jitter_percent,
+            percent => percent,
+        },
+        ..backoff
+    }
+}
+
+/// The sum of the delays between this many attempts, with the average jitter, in milliseconds.
+pub fn total_delay_ms(backoff: &Backoff, attempts: i64) -> i64 {
+    let longest_ns = base_delay_ns(backoff, i64::MAX);
+    let (mut delay_ns, mut left) = (base_delay_ns(backoff, 1), attempts.saturating_sub(1).max(0));
+    let mut total_ms = 0;
+    while left > 0 && delay_ns < longest_ns {
+        total_ms += delay_ns / 1_000_000;
+        delay_ns = delay_ns * i128::from(backoff.factor_percent) / 100;
+        left -= 1;
+    }
+    total_ms += longest_ns / 1_000_000 * i128::from(left);
+    let jitter_ms = total_ms * i128::from(backoff.jitter_percent.clamp(0, 100)) / 200;
+    i64::try_from(total_ms - jitter_ms).unwrap_or(i64::MAX)
+}
 
 /// Returns the delay after the `attempt`th counted attempt, in nanoseconds.
 ///

@@ -1,7 +1,7 @@
 //! Rules that several commands apply: retries, unique keys, idempotency, history and archiving.
 
 pub(super) mod archive;
-pub(super) mod backoff;
+pub mod backoff;
 pub(super) mod cancellation;
 pub(super) mod declined;
 pub(super) mod due_order;
@@ -16,4 +16,4 @@ pub(crate) mod skipped;
 pub(super) mod stored_outcome;
 pub(crate) mod suspects;
 pub mod transition;
-pub(super) mod unique_keys;
+pub mod unique_keys;

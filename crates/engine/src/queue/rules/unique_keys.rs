@@ -6,6 +6,8 @@
 //!
 //! Since cluster version 4, a task is not retried while a newer one waits behind it: its first failure cancels it.
 //!
+//! Since cluster version 8, a submit never replaces the payload of another function's task: it cancels that task.
+//!
 //! Since cluster version 2, a dead task doesn't block its key: the next submit with that key takes it over. If the dead
 //! task is requeued, it reclaims its key, or stays dead if another task holds the key by then.
 
@@ -29,6 +31,8 @@ use crate::version;
 
 /// The maximum length of a superseded task's error.
 const MAX_ERROR_BYTES: usize = 1000;
+/// The metadata key that lists the functions with which a task shares its unique key, separated by commas, or `*` for all.
+pub const SHARED_KEY: &str = "corndogs.shared_key";
 
 /// Returns the live task that holds the submit's unique key, unless that task is `ending`.
 pub(crate) fn find_holder(
@@ -113,7 +117,13 @@ pub(crate) fn decide(
         return Ok(HolderDecision::Keeps(holder));
     }
     let stays = |task: &Arc<Task>| ending.is_none_or(|ending| ending.uuid != task.uuid);
-    Ok(match find_follower(view, &holder)?.filter(stays) {
+    let follower = find_follower(view, &holder)?.filter(stays);
+    let newest = follower.as_ref().unwrap_or(&holder);
+    if is_of_other_function(newest, submit) && view.has(version::FUNCTION_KEYS) {
+        // `Overtaken` cancels that task once the step's submits are recorded, because later ones may refer to it.
+        return Ok(HolderDecision::Follows(holder));
+    }
+    Ok(match follower {
         Some(follower) => HolderDecision::Replaces(follower),
         None if holder.is_in_flight() => HolderDecision::Follows(holder),
         // Its steps belong to its current payload.
@@ -121,6 +131,30 @@ pub(crate) fn decide(
             HolderDecision::Follows(holder)
         }
         None => HolderDecision::Replaces(holder),
+    })
+}
+
+/// Whether a submit names a function that is not the task's.
+fn is_of_other_function(task: &Task, submit: &Submit) -> bool {
+    function_of(submit).is_some_and(|function| task.extras.function() != Some(function))
+}
+
+/// The function that a submit names.
+pub fn function_of(submit: &Submit) -> Option<&str> {
+    let name = submit.metadata.get("function")?;
+    (!name.is_empty()).then_some(name)
+}
+
+/// Whether a task belongs to another function, and neither has declared that they share a unique key. `declared` is the
+/// function's [`SHARED_KEY`].
+pub fn collides(task: &Task, function: &str, declared: Option<&String>) -> bool {
+    let lists = |names: Option<&String>, function: &str| {
+        names.is_some_and(|names| names.split(',').any(|name| name == "*" || name == function))
+    };
+    task.extras.function().is_some_and(|other| {
+        other != function
+            && !lists(declared, other)
+            && !lists(task.extras.metadata.get(SHARED_KEY), function)
     })
 }
 
@@ -249,7 +283,7 @@ fn has_begun_steps(task: &Task) -> bool {
     })
 }
 
-/// Cancels a failed task that is superseded by a newer one waiting behind it.
+/// Cancels a task that is superseded by a newer one with its unique key.
 fn cancel_superseded(view: &impl View, before: Arc<Task>, newer: Uuid) -> Change {
     let now = view.header().now;
     let failed = match before.history.newest_first().next() {
@@ -269,6 +303,41 @@ fn cancel_superseded(view: &impl View, before: Arc<Task>, newer: Uuid) -> Change
     );
     let after = Arc::new(with_error(after, &why));
     Change::Cancel { before, after }
+}
+
+/// The holder of a unique key that has a new follower.
+pub(crate) struct Overtaken {
+    holder: Uuid,
+    earlier_follower: Option<Uuid>,
+    follower: Uuid,
+}
+
+pub(crate) fn overtaken_by(view: &impl View, change: &Change) -> Option<Overtaken> {
+    let Change::Amend { before, after } = change else {
+        return None;
+    };
+    let earlier_follower = before.extras.follower;
+    let follower = after.extras.follower?;
+    (earlier_follower != Some(follower) && view.has(version::FUNCTION_KEYS)).then_some(Overtaken {
+        holder: after.uuid,
+        earlier_follower,
+        follower,
+    })
+}
+
+impl Overtaken {
+    /// Cancels the task whose payload the follower would have replaced if it had the same function.
+    pub fn plan(self, view: &impl View) -> Result<Option<Change>, StoreError> {
+        let earlier = self.earlier_follower.map(|uuid| view.live(uuid));
+        let earlier = earlier.transpose()?.flatten();
+        let outdated = match earlier.filter(|task| waits_for(task, self.holder)) {
+            Some(earlier) => Some(earlier),
+            None => view
+                .live(self.holder)?
+                .filter(|task| !task.is_in_flight() && task.extras.steps.is_none()),
+        };
+        Ok(outdated.map(|task| cancel_superseded(view, task, self.follower)))
+    }
 }
 
 /// Returns the changes that pass the unique key of an ended task to the task that waits behind it. They must be

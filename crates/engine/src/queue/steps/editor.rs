@@ -383,19 +383,20 @@ impl<'a> StepEditor<'a> {
 
     /// Whether an operation reports a cancellation to the handler.
     pub fn must_deliver_cancel(&self, on_cancel: OnCancel) -> bool {
-        let is_due = match on_cancel {
+        match on_cancel {
             OnCancel::Stop | OnCancel::Defer => false,
+            OnCancel::Strict => self.cancellation.is_canceling(),
+            OnCancel::Raise | OnCancel::Always if self.state.is_compensating => false,
             OnCancel::Raise => self.cancellation.is_undelivered(),
             OnCancel::Always => self.cancellation.is_canceling(),
-        };
-        is_due && !self.state.is_compensating
+        }
     }
 
     pub fn deliver_cancel(&mut self, name: &str, on_cancel: OnCancel) -> Result<(), EditError> {
         self.check_fits(name, 0)?;
         self.cancellation.is_delivered = true;
         let mut details = ValueDetails::default();
-        if on_cancel == OnCancel::Always {
+        if matches!(on_cancel, OnCancel::Always | OnCancel::Strict) {
             details.placement.order = StepOrder::Sequential;
         }
         Ok(self.write_with(name, StepSource::Canceled, Bytes::new(), details)?)

@@ -10,7 +10,7 @@ use crate::proto::durable::{self, CaughtError, SaveStep};
 use crate::queue::rules::backoff;
 use crate::queue::rules::release::RetryPolicy;
 use crate::store::rows::{
-    PendingStep, StepFailure, StepOrder, StepRow, StepSource, Task, ValueDetails,
+    OpenWait, PendingStep, StepFailure, StepOrder, StepRow, StepSource, Task, ValueDetails,
 };
 use crate::store::{Change, StoreError, View};
 use crate::version;
@@ -63,7 +63,7 @@ fn count_failure(
     }))
 }
 
-fn write_final(
+pub(super) fn write_final(
     editor: &mut StepEditor,
     name: &str,
     failure: Box<StepFailure>,
@@ -172,8 +172,35 @@ fn record_without_policy(
             error.value.clone(),
             StepOrder::None,
         ),
-        false => put_pending(editor, &error.name, Some(failure), None),
+        false => {
+            put_pending(editor, &error.name, Some(failure), None)?;
+            keep_error_state(editor, error)
+        }
     }
+}
+
+fn keep_error_state(editor: &mut StepEditor, error: &CaughtError) -> Result<(), EditError> {
+    if editor.cancellation.is_handled
+        && editor.view.has(version::STRICT_CANCEL)
+        && let Some(mut wait) = editor.get_open(&error.name)?
+    {
+        wait.details.error_state = Some(Bytes::copy_from_slice(&error.value));
+        editor.put(StepRow::Open(wait))?;
+    }
+    Ok(())
+}
+
+/// The failure and the client's state of the error, if the handler has continued after a pending step's last try.
+pub(super) fn caught_error(
+    editor: &StepEditor,
+    wait: &OpenWait,
+) -> Option<(Box<StepFailure>, Bytes)> {
+    let step = wait.details.pending.as_ref()?;
+    let has_ended_attempt = editor.state.failed_step == Some((step.attempt, wait.name.clone()));
+    if step.is_running || has_ended_attempt {
+        return None;
+    }
+    step.failure.clone().zip(wait.details.error_state.clone())
 }
 
 /// Records the step or wait whose error ended an attempt. Returns the task's row, and the changes to its steps.

@@ -6,7 +6,7 @@ use crate::proto::durable::{BeginStep, OnCancel, SaveStep, Signal, Target};
 use crate::queue::base::lookup::{Lookup, find_by_key, find_target};
 use crate::queue::base::step::Step;
 use crate::queue::{Outcome, Rejection};
-use crate::store::rows::{OpenWait, StepRow, StepSource, StepValue, ValueDetails};
+use crate::store::rows::{OpenWait, StepOrder, StepRow, StepSource, StepValue, ValueDetails};
 use crate::store::{StoreError, View};
 use crate::version;
 
@@ -66,8 +66,15 @@ pub(crate) fn begin(view: &impl View, begin: &BeginStep) -> Result<Step, StoreEr
             None => OpenWait::default(),
         };
         let is_backing_off = wait.details.pending.is_some() && wait.deadline.is_some();
-        if editor.must_deliver_cancel(on_cancel) && !must_run_again(editor, &wait, on_cancel)? {
+        let is_canceled = editor.must_deliver_cancel(on_cancel);
+        if is_canceled && !must_run_again(editor, &wait, on_cancel)? {
             editor.deliver_cancel(&begin.name, on_cancel)?;
+        } else if is_canceled
+            && on_cancel == OnCancel::Strict
+            && let Some((failure, state)) = failures::caught_error(editor, &wait)
+        {
+            // The replay follows the same path without running the step.
+            failures::write_final(editor, &begin.name, failure, state, StepOrder::None)?;
         } else if !is_backing_off {
             failures::put_pending(editor, &begin.name, None, None)?;
         }
@@ -89,7 +96,7 @@ fn must_run_again(
         .failure
         .as_ref()
         .is_some_and(|failure| !failure.has_policy);
-    if step.is_running || !was_caught || on_cancel != OnCancel::Always {
+    if step.is_running || !was_caught || on_cancel == OnCancel::Raise {
         return Ok(step.is_running);
     }
     let mut values = editor.scan()?.filter_map(StepRow::to_value);

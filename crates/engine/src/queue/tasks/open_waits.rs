@@ -5,9 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::submit_planner::SubmitPlanner;
-use crate::proto::durable::{Submit, Wait};
+use crate::proto::durable::{Submit, UniqueMode, Wait};
 use crate::queue::base::{interned_names, lookup};
 use crate::queue::rules::kept_payloads::RERUN_OF_KEY;
+use crate::queue::rules::unique_keys::{self, SHARED_KEY};
 use crate::queue::steps::editor::{EditError, StepEditor};
 use crate::queue::steps::{children, handover, waits};
 use crate::queue::{Rejection, TaskRow};
@@ -112,6 +113,8 @@ fn submit_child(
         ));
     }
 
+    check_key_holder(&*planner, name, &submit)?;
+
     let (now, next_seq) = (planner.header().now, planner.header().next_seq);
     planner
         .default_runs
@@ -138,6 +141,24 @@ fn submit_child(
     let (uuid, is_owned) = (child.uuid, child.seq == next_seq);
     link(planner, child, parent, name)?;
     Ok(ChildTask { uuid, is_owned })
+}
+
+/// A parent must not get the result of another function, unless the child shares its key on purpose.
+fn check_key_holder(view: &impl View, name: &str, child: &Submit) -> Result<(), EditError> {
+    if child.unique_mode() == UniqueMode::Keep
+        && let Some(function) = unique_keys::function_of(child)
+        && view.has(version::FUNCTION_KEYS)
+        && let Some(holder) = unique_keys::find_holder(view, child, None)?
+        && !holder.is_dead()
+        && unique_keys::collides(&holder, function, child.metadata.get(SHARED_KEY))
+        && let Some(other) = holder.extras.function()
+    {
+        let reason = format!(
+            "has the unique key of a task of the function {other:?}, whose result it would get; give each function its own keys"
+        );
+        return Err(invalid_child(name, &reason));
+    }
+    Ok(())
 }
 
 fn link(
@@ -254,7 +275,8 @@ fn inherit(view: &impl View, parent: &Task, child: &mut Submit) -> Result<(), &'
     }
     for (key, value) in &parent.extras.metadata {
         let marks_rerun = key == RERUN_OF_KEY && view.has(version::KEPT_PAYLOADS);
-        if !OWN_METADATA.contains(&key.as_str()) && !marks_rerun {
+        let marks_key = key == SHARED_KEY && view.has(version::FUNCTION_KEYS);
+        if !OWN_METADATA.contains(&key.as_str()) && !marks_rerun && !marks_key {
             child
                 .metadata
                 .entry(key.clone())

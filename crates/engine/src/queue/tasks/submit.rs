@@ -10,6 +10,7 @@ use crate::proto::durable::Submit;
 use crate::queue::base::step::{Step, parse_uuid, reject};
 use crate::queue::base::{interned_names, lookup, payloads};
 use crate::queue::limits::{grouping, queue_limits};
+use crate::queue::rules::backoff;
 use crate::queue::rules::unique_keys::{self, HolderDecision};
 use crate::queue::workflows::dependencies::{AuthorizedQueues, Dependencies};
 use crate::queue::{Outcome, Rejection, TaskRow};
@@ -245,16 +246,22 @@ fn apply_retry_defaults(
     queues_attempts: Option<bool>,
     queues_backoff: Option<bool>,
 ) {
-    let Some(control) = view.controls().get(&submit.queue) else {
-        return;
-    };
-    let max_attempts = control.settings.default_max_attempts;
-    if max_attempts > 0 && queues_attempts.unwrap_or(submit.max_attempts <= 0) {
-        submit.max_attempts = max_attempts;
-    }
-    let backoff = control.settings.default_backoff;
+    let control = view.controls().get(&submit.queue);
+    let settings = control.map(|control| &control.settings);
+    let backoff = settings.and_then(|settings| settings.default_backoff);
     if backoff.is_some() && queues_backoff.unwrap_or(submit.backoff.is_none()) {
         submit.backoff = backoff;
+    }
+    let max_attempts = settings.map_or(0, |settings| settings.default_max_attempts);
+    if max_attempts > 0 && queues_attempts.unwrap_or(submit.max_attempts <= 0) {
+        submit.max_attempts = max_attempts;
+    } else if queues_attempts == Some(true)
+        && submit.max_attempts > 0
+        && view.has(version::DEFAULT_RETRY_CAPS)
+        && let Some(given) = &mut submit.backoff
+    {
+        let complete = backoff::with_default_cap((*given).into());
+        (given.cap_s, given.jitter_percent) = (complete.cap_s, complete.jitter_percent);
     }
 }
 

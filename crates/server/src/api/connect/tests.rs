@@ -126,7 +126,7 @@ async fn compressed_requests_count_by_what_is_in_them() {
             });
             let answer = SubmitTaskResponse {
                 task,
-                existing: false,
+                ..Default::default()
             };
             Response::new(Body::new(Full::new(encode_frame(
                 0,

@@ -2,12 +2,15 @@
 
 pub(super) mod failures;
 pub(super) mod formatting;
+pub(super) mod key_warnings;
 pub(super) mod limit_fields;
 pub(super) mod limit_warnings;
 pub(crate) mod page_token;
+pub(super) mod postponed_cancel;
 pub(super) mod records;
 pub(super) mod responses;
 pub mod results;
+pub(super) mod retry_summary;
 pub(super) mod statuses;
 pub(super) mod steps;
 pub(super) mod stored_bytes;

@@ -9,6 +9,7 @@ use super::groups;
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::limit_fields;
 use crate::api::convert::responses::{self, saturating_i64};
+use crate::api::convert::retry_summary;
 use crate::api::convert::statuses;
 use crate::api::convert::stored_bytes;
 use crate::api::convert::submit::translate_backoff;
@@ -47,11 +48,15 @@ pub async fn set(
     let now = backend.node.clock().now();
     let current = |view: &dyn View| Ok(rate_limit::of(view, &queue));
     let rate = requested.or(backend.node.read_local(current).map_err(to_status)?);
-    let settings = Some(api::QueueSettings {
+    let settings = api::QueueSettings {
         rate_limit: rate_to_proto(rate),
         ..settings_from_outcome(&queue, outcome, now)?
-    });
-    Ok((api::SetQueueResponse { settings }, 1))
+    };
+    let response = api::SetQueueResponse {
+        retries: retry_summary::of_queue(&settings),
+        settings: Some(settings),
+    };
+    Ok((response, 1))
 }
 
 pub async fn get(
@@ -353,8 +358,10 @@ pub fn describe_queue(
         true => (Vec::new(), false),
         false => groups::list_groups(view, request),
     };
+    let settings = current_settings(view, queue);
     api::GetQueueResponse {
-        settings: Some(current_settings(view, queue)),
+        retries: retry_summary::of_queue(&settings),
+        settings: Some(settings),
         figures: Some(figures),
         groups,
         has_more_groups,

@@ -7,6 +7,7 @@ use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
 
 use super::batch::{self, RejectedCompletions};
+use crate::api::convert::key_warnings::KeyedSubmits;
 use crate::api::convert::limit_warnings::{batch_warnings, limit_warnings};
 use crate::api::convert::responses;
 use crate::api::request::audit;
@@ -36,8 +37,11 @@ pub async fn complete(
         let complete = backend
             .translator
             .complete(request, backend.uuid_generator())?;
-        let outcome = backend.execute(Kind::Complete(complete), terms).await?;
-        let warnings = limit_warnings(&backend.node, &outcome, &[]);
+        let complete = Kind::Complete(complete);
+        let keyed = KeyedSubmits::of(&complete);
+        let outcome = backend.execute(complete, terms).await?;
+        let mut warnings = limit_warnings(&backend.node, &outcome, &[]);
+        warnings.extend(keyed.warnings(&backend.node, &outcome));
         let (task, next_task) = match outcome {
             Outcome::Completed { task, next_task } => (task, next_task),
             Outcome::Refused(refusal) => return Err(to_status(refusal)),

@@ -8,6 +8,7 @@ use uuid::Uuid;
 use super::{celery, key_lookup, wait_messages};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses;
+use crate::api::convert::retry_summary;
 use crate::api::convert::validate;
 use crate::api::request::authorization::{ANY_ROLE, WaitingCaller};
 use crate::api::request::backend::Backend;
@@ -125,6 +126,10 @@ fn describe_task(
         has_custom_state: !row.is_archived() && is_custom_state(&row.current_state),
         run_time_us: row.last_run_time_ns() / 1000,
         error_details: responses::error_details_to_proto(row),
+        retries: match with_arguments && !row.is_archived() {
+            true => retry_summary::of_task(row),
+            false => String::new(),
+        },
         ..api::GetTaskResponse::default()
     })
 }

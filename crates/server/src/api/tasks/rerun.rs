@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::submit::submit_response;
 use crate::access::RoleScope;
+use crate::api::convert::key_warnings::KeyedSubmits;
 use crate::api::convert::{responses, validate};
 use crate::api::request::authorization::OPERATE;
 use crate::api::request::backend::Backend;
@@ -42,7 +43,7 @@ pub async fn rerun(
             .ok_or(error)?,
         (Err(error), None) => return Err(error),
     };
-    let response = submit_response(outcome)?;
+    let response = submit_response(backend, &KeyedSubmits::default(), outcome)?;
     let changed = i64::from(!response.existing);
     Ok((response, changed))
 }

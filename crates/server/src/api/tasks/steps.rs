@@ -6,6 +6,8 @@ use prost::Message;
 use tonic::Status;
 
 use crate::access::{Caller, RoleScope};
+use crate::api::convert::key_warnings::KeyedSubmits;
+use crate::api::convert::postponed_cancel;
 use crate::api::convert::steps::{step_to_proto, wait_to_proto};
 use crate::api::convert::{responses, validate};
 use crate::api::request::audit::summarize_request;
@@ -33,8 +35,11 @@ pub async fn begin(
     context: CommandContext,
 ) -> Result<BeginStepResponse, Status> {
     let begin = Kind::BeginStep(backend.translator.begin_step(request)?);
+    let candidate = postponed_cancel::candidate(&begin);
     let (step, _) = step_from_outcome(backend.execute(begin, context).await?)?;
-    Ok(BeginStepResponse { step })
+    let warning = candidate.and_then(|uuid| postponed_cancel::warning(&backend.node, uuid));
+    let warnings = Vec::from_iter(warning);
+    Ok(BeginStepResponse { step, warnings })
 }
 
 pub async fn save(
@@ -65,7 +70,11 @@ pub async fn send(
     let send = backend
         .translator
         .send_message(request, backend.uuid_generator())?;
-    match backend.execute(Kind::SendMessage(send), context).await? {
+    let send = Kind::SendMessage(send);
+    let keyed = KeyedSubmits::of(&send);
+    let outcome = backend.execute(send, context).await?;
+    let warnings = keyed.warnings(&backend.node, &outcome);
+    match outcome {
         Outcome::Sent {
             uuid,
             queue,
@@ -79,6 +88,7 @@ pub async fn send(
                 unique_key: unique_key.to_string(),
                 message_id: id.to_string(),
                 submitted: is_submitted,
+                warnings,
             };
             Ok((response, 1))
         }

@@ -5,6 +5,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 use super::batch;
+use crate::api::convert::key_warnings::KeyedSubmits;
 use crate::api::convert::responses;
 use crate::api::request::backend::{Backend, task_from_outcome};
 use crate::api::request::call_runner::CallRunner;
@@ -24,15 +25,23 @@ pub async fn submit(
     let work = |request, terms| async move {
         let uuids = backend.uuid_generator();
         let submit = backend.translator.submit(request, uuids)?;
-        let mut response = submit_response(backend.execute(Kind::Submit(submit), terms).await?)?;
+        let submit = Kind::Submit(submit);
+        let keyed = KeyedSubmits::of(&submit);
+        let outcome = backend.execute(submit, terms).await?;
+        let mut response = submit_response(backend, &keyed, outcome)?;
         placeholder.replace_payloads(response.task.as_mut_slice());
         Ok(response)
     };
     call.run_write(request, work).await
 }
 
-pub(super) fn submit_response(outcome: Outcome) -> Result<SubmitTaskResponse, Status> {
+pub(super) fn submit_response(
+    backend: &Backend,
+    keyed: &KeyedSubmits,
+    outcome: Outcome,
+) -> Result<SubmitTaskResponse, Status> {
     Ok(SubmitTaskResponse {
+        warnings: keyed.warnings(&backend.node, &outcome),
         existing: matches!(outcome, Outcome::Held(_)),
         task: task_from_outcome(outcome)?,
     })
@@ -46,11 +55,13 @@ pub async fn submit_batch(
     let placeholder = Placeholder::new(request.metadata(), &request.get_ref().tasks);
     let work = |request, terms| async move {
         let uuids = backend.uuid_generator();
-        let batch = backend.translator.submit_tasks(request, uuids)?;
-        let outcome = backend.execute(Kind::SubmitTasks(batch), terms).await?;
+        let batch = Kind::SubmitTasks(backend.translator.submit_tasks(request, uuids)?);
+        let keyed = KeyedSubmits::of(&batch);
+        let outcome = backend.execute(batch, terms).await?;
+        let warnings = keyed.warnings(&backend.node, &outcome);
         let mut tasks = batch::tasks_from_outcome(outcome, responses::task_to_proto)?;
         placeholder.replace_payloads(&mut tasks);
-        Ok(SubmitTasksResponse { tasks })
+        Ok(SubmitTasksResponse { tasks, warnings })
     };
     call.run_write(request, work).await
 }

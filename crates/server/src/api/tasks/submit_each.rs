@@ -6,6 +6,7 @@ use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
 use super::submit::submit_response;
+use crate::api::convert::key_warnings::KeyedSubmits;
 use crate::api::convert::validate;
 use crate::api::request::authorization::AuthorizedCall;
 use crate::api::request::backend::Backend;
@@ -96,10 +97,13 @@ async fn execute(
         Some(Kind::Submit(submit)) => Some(submit),
         _ => None,
     }))?;
+    let kinds = commands.iter().flat_map(|command| &command.kind);
+    let keyed: Vec<_> = kinds.map(KeyedSubmits::of).collect();
     let outcomes = backend.node.execute_all(&commands);
     drop(commands);
     let outcomes = outcomes.await.map_err(to_status)?.into_iter();
-    Ok(outcomes.map(without_payload).map(submit_response).collect())
+    let respond = |(outcome, keyed)| submit_response(backend, keyed, without_payload(outcome));
+    Ok(outcomes.zip(&keyed).map(respond).collect())
 }
 
 /// Avoids reading a stored payload, which [`to_result`] would drop.
@@ -116,12 +120,17 @@ fn without_payload(mut outcome: Outcome) -> Outcome {
 /// Omits the payload, because existing tasks could otherwise add a gigabyte to the response.
 fn to_result(response: Result<SubmitTaskResponse, Status>) -> SubmitResult {
     match response {
-        Ok(SubmitTaskResponse { task, existing }) => SubmitResult {
+        Ok(SubmitTaskResponse {
+            task,
+            existing,
+            warnings,
+        }) => SubmitResult {
             task: task.map(|task| Task {
                 payload: Bytes::new(),
                 ..task
             }),
             existing,
+            warnings,
             ..SubmitResult::default()
         },
         Err(status) => SubmitResult {

@@ -5,7 +5,7 @@
 //! arguments of a submit. `steps TASK` prints the values and open waits.
 //!
 //! `NAME<TOPIC` receives what `send TASK TOPIC` has sent, and `NAME~OTHER` cancels a child. `begin` and `suspend` take
-//! `cancel=raise|always|defer` and `caught="NAME NAME!"`, where `!` marks the failure of a step without a policy. `save` takes
+//! `cancel=raise|always|strict|defer` and `caught="NAME NAME!"`, where `!` marks the failure of a step without a policy. `save` takes
 //! `failure=N of=MAX`. `status TASK` prints a summary, and `value` reads one value. `suspend` also takes `race=NAME`
 //! or `poll=NUMBER`, and `protected=yes` applies to the caught errors.
 
@@ -43,6 +43,7 @@ pub fn read_command(command: &str, args: &mut ArgumentConsumer) -> Result<Kind> 
         None => OnCancel::Stop,
         Some("raise") => OnCancel::Raise,
         Some("always") => OnCancel::Always,
+        Some("strict") => OnCancel::Strict,
         Some(_) => OnCancel::Defer,
     });
     let is_protected = args.take_key("protected") == Some("yes");
@@ -160,7 +161,7 @@ fn read_suspend(waits: &str, on_cancel: i32, args: &mut ArgumentConsumer) -> Res
             || poll_from.is_some(),
         race,
         poll_from,
-        order: (on_cancel == i32::from(OnCancel::Always) || has_order).into(),
+        order: (on_cancel >= i32::from(OnCancel::Always) || has_order).into(),
         ..Suspend::default()
     })
 }

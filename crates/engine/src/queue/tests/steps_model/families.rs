@@ -70,7 +70,7 @@ fn target_of(task: &Task) -> Option<Target> {
 
 fn worker_command(id: &str, task: &Task, (kind, _, one, other, options): Choice) -> Kind {
     let (target, name) = (target_of(task), (10 + one % 3).to_string());
-    let on_cancel = [3, 1, 0, 2][task.seq as usize % 4];
+    let on_cancel = [3, 1, 0, 2, 4][task.seq as usize % 5];
     let failure = (options & 1 > 0).then(durable::StepFailure::default);
     let caught = Vec::from_iter((options < 40).then(|| durable::CaughtError {
         name: other.to_string(),
@@ -83,7 +83,7 @@ fn worker_command(id: &str, task: &Task, (kind, _, one, other, options): Choice)
             waits: vec![wait(id, one, on_cancel), wait(id, other, on_cancel)],
             wait_for_all: options & 2 > 0,
             keeps_lease: kind == 0,
-            order: (on_cancel == 3).into(),
+            order: (on_cancel >= 3).into(),
             poll_from: (kind == 0 && options & 12 == 4).then_some(one.into()),
             race: if kind == 0 && options & 12 == 8 {
                 format!("race-{one}")

@@ -252,6 +252,10 @@ pub struct WaitDetails {
     pub is_reopened: bool,
     /// Whether the next suspension requeues the dead child.
     pub retries_child: bool,
+    /// For a pending step whose error was caught: the bytes from which the client restores that error. Since cluster
+    /// version 8, and encoded separately.
+    #[serde(skip)]
+    pub error_state: Option<Bytes>,
 }
 
 /// A step that has begun or failed, and has no value yet.
@@ -281,22 +285,23 @@ pub struct StepFailure {
 /// The first two variants have the encoding of `Option<ChildTask>`, so a row without details keeps the bytes and the hash
 /// that it has in cluster version 5.
 #[derive(Serialize, Deserialize)]
-enum ChildAndDetails<D> {
+enum ChildAndDetails<D, N> {
     Neither,
     Child(ChildTask),
     Details(Option<ChildTask>, D),
-    Placed(Option<ChildTask>, D, Placement),
+    Newer(Option<ChildTask>, D, N),
 }
 
-/// Encodes a row as the given fields, with its child and details between the two lists.
+/// Encodes a row as the given fields, with its child and details between the two lists. The details' newest field follows
+/// them if it is set.
 macro_rules! encode_with_details {
-    ($row:ident: $($before:ident),+; $($after:ident),*; $($placement:ident)?) => {
+    ($row:ident: $($before:ident),+; $($after:ident),*; $details:ident.$newest:ident: $kind:ty) => {
         impl Serialize for $row {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 let both = match self.child {
-                    $(child if self.details.$placement != Placement::default() => {
-                        ChildAndDetails::Placed(child, &self.details, self.details.$placement)
-                    })?
+                    child if self.details.$newest != <$kind>::default() => {
+                        ChildAndDetails::Newer(child, &self.details, &self.details.$newest)
+                    }
                     child if self.details != Default::default() => ChildAndDetails::Details(child, &self.details),
                     Some(child) => ChildAndDetails::Child(child),
                     None => ChildAndDetails::Neither,
@@ -308,21 +313,20 @@ macro_rules! encode_with_details {
         impl<'de> Deserialize<'de> for $row {
             fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
                 let ($($before,)+ both, $($after,)*) = Deserialize::deserialize(deserializer)?;
-                let (child, details, _placement) = match both {
+                let (child, details) = match both {
                     ChildAndDetails::Neither => Default::default(),
-                    ChildAndDetails::Child(child) => (Some(child), Default::default(), Placement::default()),
-                    ChildAndDetails::Details(child, details) => (child, details, Placement::default()),
-                    ChildAndDetails::Placed(child, details, placement) => (child, details, placement),
+                    ChildAndDetails::Child(child) => (Some(child), Default::default()),
+                    ChildAndDetails::Details(child, details) => (child, details),
+                    ChildAndDetails::Newer(child, details, $newest) => (child, $details { $newest, ..details }),
                 };
-                $(let details = ValueDetails { $placement: _placement, ..details };)?
                 Ok(Self { $($before,)+ $($after,)* child, details })
             }
         }
     };
 }
 
-encode_with_details!(OpenWait: name, since_ns, values_before, deadline, is_sleep; attempt;);
-encode_with_details!(StepValue: name, number, value, source, at_ns, attempt;; placement);
+encode_with_details!(OpenWait: name, since_ns, values_before, deadline, is_sleep; attempt; WaitDetails.error_state: Option<Bytes>);
+encode_with_details!(StepValue: name, number, value, source, at_ns, attempt;; ValueDetails.placement: Placement);
 
 /// The writer of a value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

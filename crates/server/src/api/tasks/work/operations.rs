@@ -8,6 +8,9 @@ use uuid::Uuid;
 
 use crate::access::Caller;
 use crate::api::convert::failures;
+use crate::api::convert::key_warnings::KeyedSubmits;
+use crate::api::convert::limit_warnings::limit_warnings;
+use crate::api::convert::postponed_cancel;
 use crate::api::convert::steps::step_to_proto;
 use crate::api::convert::translator::{self, Translator};
 use crate::api::convert::validate::CheckResult;
@@ -16,6 +19,7 @@ use crate::api::request::command_context::CommandContext;
 use crate::api::request::idempotency::{self, IdempotentRequest};
 use crate::api::wire::reason::{Reason, reason_of};
 use crate::api::wire::status::{InvalidField, to_status, unexpected_outcome};
+use crate::node::Node;
 use crate::node::NodeError;
 use crate::proto::durable::{
     Command, Extend, HandlerReport, Release, RequestKey, Target, Update, command::Kind,
@@ -37,9 +41,12 @@ pub struct PendingOperation {
     /// The task whose lease it may end.
     pub ends: Option<Uuid>,
     /// For a completion, failure or release: the limits that it pauses.
-    pub paused_limits: Option<Vec<String>>,
+    paused_limits: Option<Vec<String>>,
     /// The parts of the request that were dropped.
-    pub warnings: Vec<String>,
+    warnings: Vec<String>,
+    keyed_submits: KeyedSubmits,
+    /// The task whose cancellation it may postpone.
+    may_postpone: Option<Uuid>,
 }
 
 /// Translates worker operations into commands.
@@ -77,6 +84,12 @@ impl OperationTranslator<'_> {
             is_report,
             warnings,
             ends,
+            keyed_submits: command
+                .kind
+                .as_ref()
+                .map(KeyedSubmits::of)
+                .unwrap_or_default(),
+            may_postpone: command.kind.as_ref().and_then(postponed_cancel::candidate),
             paused_limits: match &command.kind {
                 Some(Kind::Fail(fail)) => Some(fail.pause_limits.clone()),
                 Some(Kind::Complete(_) | Kind::Release(_)) => Some(Vec::new()),
@@ -284,6 +297,18 @@ pub fn run_time(command: &Command) -> Option<Duration> {
 }
 
 impl PendingOperation {
+    /// The warnings for the worker's log.
+    pub fn warnings(&self, node: &Node, outcome: &Outcome) -> Vec<String> {
+        let mut warnings = self.warnings.clone();
+        if let Some(paused) = &self.paused_limits {
+            warnings.extend(limit_warnings(node, outcome, paused));
+        }
+        warnings.extend(self.keyed_submits.warnings(node, outcome));
+        let task = self.may_postpone;
+        warnings.extend(task.and_then(|uuid| postponed_cancel::warning(node, uuid)));
+        warnings
+    }
+
     /// Builds the response for the operation's outcome.
     pub fn to_response(&self, outcome: Outcome) -> WorkAnswer {
         let uuid = |row: Option<TaskRow>| row.map(|row| row.uuid.to_string()).unwrap_or_default();

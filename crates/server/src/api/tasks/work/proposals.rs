@@ -12,7 +12,6 @@ use super::receipts::Receipts;
 use super::session;
 use super::stream::{CLAIM_RETRY_DELAY, FinishedBatch, MAX_OPERATIONS_PER_BATCH, WorkerStream};
 use crate::access::RoleScope;
-use crate::api::convert::limit_warnings::limit_warnings;
 use crate::api::request::authorization::WORK;
 use crate::api::request::backend::Backend;
 use crate::clock;
@@ -241,15 +240,11 @@ impl WorkerStream {
         match outcomes {
             Ok(outcomes) => {
                 let answers = begun.iter().zip(outcomes);
-                self.answers.extend(answers.map(|(act, outcome)| {
-                    let paused = act.paused_limits.as_ref();
-                    let warnings =
-                        paused.map(|paused| limit_warnings(&self.backend.node, &outcome, paused));
-                    WorkAnswer {
-                        warnings: [act.warnings.clone(), warnings.unwrap_or_default()].concat(),
+                self.answers
+                    .extend(answers.map(|(act, outcome)| WorkAnswer {
+                        warnings: act.warnings(&self.backend.node, &outcome),
                         ..act.to_response(outcome)
-                    }
-                }));
+                    }));
             }
             Err(error) => {
                 let answers = begun.iter().map(|act| act.to_error_response(&error));

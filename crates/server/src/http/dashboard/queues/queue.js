@@ -34,11 +34,14 @@ const LIMITS = [
   ["defaultTimeout", "Task timeout: a lease, not a time limit (seconds)", "server default"],
   ["defaultClaimTimeout", "Lease duration (seconds)", "server default"],
   ["defaultMaxAttempts", "Maximum attempts", "set per task"],
-  ["defaultRetryBackoff.initial", "Initial retry delay (seconds)", "no delay"],
+  ["defaultRetryBackoff.initial", "Initial retry delay (seconds)", "set per task"],
   ["defaultRetryBackoff.factorPercent", "Backoff factor (%)", "200"],
-  ["defaultRetryBackoff.cap", "Maximum retry delay (seconds)", "365 days"],
+  ["defaultRetryBackoff.cap", "Maximum retry delay (seconds)", "not set"],
   ["defaultRetryBackoff.jitterPercent", "Jitter (%)", "0"],
 ];
+
+// The server stores this for a backoff without a cap.
+const NO_CAP = 365 * 86400;
 
 // For each setting with several parts: the part that enables it, its description, and the defaults of the others.
 const COMPOUND = {
@@ -58,16 +61,10 @@ function Limit({ queue, name, label, none, settings, stats, used, done, disabled
   const format = name === "maxBytes" ? size : count;
   const isIdle = name.endsWith("PerGroup") ? !settings.groupBy : part && part !== main && !settings[field];
   return html`<tr><td>${label}</td>
-    <td class="n">${limit < 0 ? "off" : limit ? format(limit) : none}${isIdle && ` (requires ${required})`}</td>
+    <td class="n">${limit < 0 ? "off" : limit && !(part === "cap" && limit === NO_CAP) ? format(limit) : none}${isIdle && ` (requires ${required})`}</td>
     <td>${limit > 0 && used && html`<progress max=${limit} value=${number(stats[used])} aria-label=${`${label}: usage`}></progress> ${format(stats[used])}`}</td>
     <td><input type="number" min=${name === "payloadRetention" ? -1 : 0} aria-label=${`New value: ${label}`} value=${typed.text} onInput=${type} onKeyDown=${onEnter} disabled=${disabled || isIdle} />
       ${" "}<${ActionButton} run=${set} done=${() => { setTyped({ text: "" }); done(); }} disabled=${disabled || !typed.isNumber}>Save</${ActionButton}> <span class="hot" role="status">${typed.why}</span></td></tr>`;
-}
-
-/** Describes a backoff by its first delays and its last. */
-function Backoff({ initial, factorPercent, cap, jitterPercent }) {
-  const wait = failures => count(Math.min(cap || 31536000, Math.round(initial * (factorPercent / 100) ** failures)));
-  return html`<p class="soft">Failed tasks are retried ${initial ? `after ${[0, 1, 2, 3].map(wait).join(", ")} … ${wait(999)} seconds${jitterPercent ? `, reduced by up to ${jitterPercent}% jitter` : ""}` : "immediately"}, unless they were submitted with their own backoff.</p>`;
 }
 
 /** The number of dead tasks in a state. They do not count as waiting. */
@@ -153,6 +150,6 @@ export function Queue({ name, may }) {
     <h3>Limits and defaults</h3>
     <${Table} label="Limits" titles=${["Setting", "#Current value", "Usage", "New value (0 to unset)"]}>${LIMITS.map(([field, label, none, used]) => html`
       <${Limit} key=${field} queue=${name} name=${field} label=${label} none=${none} settings=${settings} stats=${stats} used=${used} done=${about.again} disabled=${isReadOnly} />`)}</${Table}>
-    ${about.data && html`<${Backoff} ...${settings.defaultRetryBackoff} />`}
+    ${about.data?.retries && html`<p class="soft">Retries, unless a task has its own policy: ${about.data.retries}.</p>`}
     ${about.data && html`<${Groups} queue=${name} settings=${settings} groups=${(settings.groupBy && about.data.groups) || []} hasMore=${about.data.hasMoreGroups} done=${about.again} disabled=${isReadOnly} />`}`;
 }

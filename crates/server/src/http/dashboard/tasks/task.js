@@ -130,7 +130,7 @@ export function Task({ name: uuid, may }) {
     task.progress && ["Progress", html`<${Progress} ...${task.progress} />`],
     status.isInFlight && ["Running on", html`${task.worker || "an unnamed worker"}${claim && ` since ${timestamp(claim.time)}, ${exactDuration(Math.max(1, Date.now() - ms(claim.time)))}`}; lease: ${number(task.expiresAt) ? html`<${Lease} until=${task.expiresAt} />` : "never expires"}`],
     (task.costs || task.used) && ["Costs", costs(task)],
-    ["Priority", count(task.priority)], ["Attempts", describeAttempts(task, framework)],
+    ["Priority", count(task.priority)], ["Attempts", describeAttempts(task, framework)], status.retries && !framework && !task.metadata?.sidekiq_jid && ["Retry policy", status.retries],
     framework && task.requestedRetries && ["Celery retries", `${count(task.requestedRetries)} (limited by Celery's max_retries)`],
     by && [`${by.kind[0].toUpperCase()}${by.kind.slice(1)} by`, `${by.operator}, ${ago(by.time)}`],
     status.previousUuid && ["Previous task", html`<a href=${link("task", status.previousUuid)}>${status.previousUuid}</a>`],
