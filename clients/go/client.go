@@ -65,6 +65,8 @@ type Client struct {
 	// Exactly one of these two is set.
 	nodes   *nodes.Nodes
 	inPlace *inPlace
+
+	warned *warnings
 }
 
 // Open creates a client for the given nodes. Without addresses, it uses CORNDOGS_ADDRESS, or else localhost. The client
@@ -84,13 +86,14 @@ func OpenWith(config Config) (*Client, error) {
 	if config.RetryFor < 0 || config.TryTimeout < 0 {
 		return nil, errorf(ErrInvalid, "RetryFor and TryTimeout must not be negative")
 	}
-	client := &Client{config: config}
+	client := &Client{config: config, warned: &warnings{}}
 	options := nodes.Options{
 		Addresses:  config.Addresses,
 		Token:      config.Token,
 		RetryFor:   cmp.Or(config.RetryFor, time.Minute),
 		TryTimeout: cmp.Or(config.TryTimeout, 5*time.Second),
 		Log:        client.log,
+		WarnOnce:   client.warnOnce,
 	}
 	if config.Token == "" {
 		options.TokenFile = cmp.Or(config.TokenFile, config.variable("CORNDOGS_TOKEN_FILE"))

@@ -63,18 +63,23 @@ func prepare[A any](defined *definition, arguments A, options []Option) Submissi
 	if err != nil {
 		return Submission{err: errorf(ErrArguments, "%s: %w", defined.name, err)}
 	}
-	if own, ok := as[HasOptions](&arguments); ok {
-		options = slices.Concat(own.TaskOptions(), options)
-	}
-	all := defined.settings.with(options)
+	all := settingsFor(defined, &arguments, options)
 	if all.timeLimit != defined.settings.timeLimit || len(all.aliases) != len(defined.settings.aliases) {
 		return Submission{err: errorf(ErrInvalid, "%s: TimeLimit and Aliases cannot be set on a submission; set them on the definition", defined.name)}
 	}
-	if all.handlesCancel != defined.settings.handlesCancel {
-		return Submission{err: errorf(ErrInvalid, "%s: HandlesCancel cannot be set on a submission; set it on the definition", defined.name)}
+	if all.cancelRule != defined.settings.cancelRule {
+		return Submission{err: errorf(ErrInvalid, "%s: HandlesCancel cannot be set on a submission, nor can HandlesCancelStrictly; set it on the definition", defined.name)}
 	}
 	all.request.Payload = payload
+	all.labelSharedKey()
 	return Submission{settings: all}
+}
+
+func settingsFor[A any](defined *definition, arguments *A, options []Option) settings {
+	if own, ok := as[HasOptions](arguments); ok {
+		options = slices.Concat(own.TaskOptions(), options)
+	}
+	return defined.settings.with(options)
 }
 
 // With prepares a task with these arguments.
@@ -104,8 +109,9 @@ func (f *Func[A, R]) With(arguments A, options ...Option) Submission {
 
 // Submit submits a task with these arguments. Once it returns without an error, the task is on disk.
 func (f *Func[A, R]) Submit(ctx context.Context, client *Client, arguments A, options ...Option) (Pending[R], error) {
-	task, err := client.Submit(ctx, f.With(arguments, options...))
-	return Pending[R]{task, client}, err
+	submission := f.With(arguments, options...)
+	task, err := client.Submit(ctx, submission)
+	return Pending[R]{task, client, collisionError(&submission.settings.request, task)}, err
 }
 
 // Result is like [Result], with the result type of this definition.
@@ -130,12 +136,18 @@ func (f *Func[A, R]) Handle(worker *Worker, handler func(context.Context, A) (R,
 type Pending[R any] struct {
 	TaskInfo
 	client *Client
+	// Set if the task belongs to another function.
+	collision error
 }
 
-// Result calls [Result] for this task.
+// Result calls [Result] for this task. It returns [ErrResultMissing] if the submit met the unique key of another
+// function's task; see [SharesKey].
 func (p Pending[R]) Result(ctx context.Context) (R, error) {
 	if p.client == nil || p.UUID == "" {
 		return *new(R), errorf(ErrNotFound, "the task was not submitted")
+	}
+	if p.collision != nil {
+		return *new(R), p.collision
 	}
 	return Result[R](ctx, p.client, p.UUID)
 }

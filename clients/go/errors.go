@@ -32,7 +32,8 @@ var (
 	ErrUnavailable = errors.New("unavailable")
 	// ErrTaskFailed means that a task ended without completing. The error is a [*TaskError].
 	ErrTaskFailed = errors.New("the task failed")
-	// ErrResultMissing means that a task completed, but its result was not stored or has a different type.
+	// ErrResultMissing means that a task completed, but its result was not stored or has a different type, or that
+	// a submit met the unique key of another function.
 	ErrResultMissing = errors.New("the result is missing")
 	// ErrSuspended means that the task now waits for a signal, a child task or a timer. Its handler should return.
 	ErrSuspended = steps.ErrSuspended
@@ -40,8 +41,8 @@ var (
 	ErrWaitTimeout = errors.New("the wait timed out")
 	// ErrStepFailed means that a step has failed for the last time. The error is a [*StepError].
 	ErrStepFailed = errors.New("the step failed")
-	// ErrCanceled means that a task with [HandlesCancel] was canceled. It ends as canceled when its handler returns nil
-	// or this error.
+	// ErrCanceled means that a task with [HandlesCancelStrictly] was canceled. It ends as canceled when its handler
+	// returns nil or this error.
 	ErrCanceled = steps.ErrCanceled
 	// ErrClosed means that the client was closed.
 	ErrClosed = nodes.ErrClosed

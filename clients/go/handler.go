@@ -61,7 +61,8 @@ func (w *Worker) attempt(ctx context.Context, known *handler, jobs []*Job, done 
 	}()
 	var valid []*Job
 	for at, job := range jobs {
-		job.watched, job.handlesCancel = watched, known.settings.handlesCancel
+		job.watched = watched
+		job.journal.SetCancelRule(known.settings.cancelRule)
 		if err := known.decode(job); err == nil {
 			valid = append(valid, job)
 		} else {
@@ -87,7 +88,7 @@ func (w *Worker) callHandler(ctx context.Context, known *handler, jobs []*Job) e
 	}
 	call := func(ctx context.Context) error {
 		setContexts(ctx)
-		if known.settings.handlesCancel {
+		if known.settings.cancelRule != steps.Unhandled {
 			jobs[0].journal.SetRoot()
 		}
 		return known.call(ctx, jobs)

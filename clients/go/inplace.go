@@ -18,17 +18,20 @@ import (
 // tasks before it returns, with the same JSON round trip as with a server. register adds the handlers; if it is nil,
 // tasks are only recorded.
 //
-// Each task gets one attempt, and the submit returns its error. Delays, unique keys and limits don't apply. Besides
-// submits, the client supports [Client.Get], [Client.Tasks], [Client.Wait], results, parts, steps and values; other
-// calls return [errors.ErrUnsupported].
+// Each task gets one attempt, and the submit returns its error. Delays and limits don't apply. A submit returns the live
+// task that has its [Unique] key, and logs a warning if another function has used that key. Besides submits, the client
+// supports [Client.Get], [Client.Tasks], [Client.Wait], results, parts, steps and values; other calls return
+// [errors.ErrUnsupported].
 //
 // Child tasks run in place too. Whenever all of a submit's tasks wait, a virtual clock jumps to the next deadline or
 // input; see [InPlaceSignalAt]. A batch has one task.
 func OpenInPlace(register func(*Worker), options ...WorkerOption) *Client {
-	client := &Client{inPlace: &inPlace{byUUID: map[string]*recordedTask{}}}
+	client := &Client{warned: &warnings{}}
+	client.inPlace = &inPlace{warn: client.warnOnce, byUUID: map[string]*recordedTask{}, byKey: map[queueKey]*keyUsers{}}
 	if register != nil {
 		client.inPlace.worker = NewWorker(client, options...)
 		register(client.inPlace.worker)
+		client.inPlace.worker.warnAboutHandlers()
 	}
 	return client
 }
@@ -36,11 +39,12 @@ func OpenInPlace(register func(*Worker), options ...WorkerOption) *Client {
 // inPlace serves calls instead of a server.
 type inPlace struct {
 	worker *Worker
-	warned sync.Map
+	warn   func(...string)
 
 	mu     sync.Mutex
 	all    []*recordedTask
 	byUUID map[string]*recordedTask
+	byKey  map[queueKey]*keyUsers
 }
 
 // recordedTask is a task that was submitted in place. Its Task is replaced, never modified.
@@ -48,6 +52,10 @@ type recordedTask struct {
 	wire.TaskDetails
 	parts  []string
 	values *memory.Task
+	// The context of the submit that runs the task, which ends when that returns. Nil if tasks are only recorded.
+	running context.Context
+	// Whether another submit has returned the task.
+	hasDuplicate bool
 }
 
 func (p *inPlace) do(ctx context.Context, call nodes.Call) (err error) {
@@ -58,12 +66,15 @@ func (p *inPlace) do(ctx context.Context, call nodes.Call) (err error) {
 	case *wire.Submit:
 		tasks, err := p.submit(ctx, request)
 		if err == nil {
-			call.Answer.(*wire.TaskResponse).Task = tasks[0]
+			*call.Answer.(*wire.TaskResponse) = wire.TaskResponse{Task: tasks[0], Existing: tasks[0].UUID != request.UUID}
 		}
 		return err
 	case wire.Submits:
 		call.Answer.(*wire.TasksResponse).Tasks, err = p.submit(ctx, request.Tasks...)
 	case wire.Get:
+		if request.WaitMs > 0 {
+			p.awaitOtherSubmit(ctx, request.UUID)
+		}
 		found := withStatus(p.find(request.UUID).TaskDetails)
 		if request.UniqueKey != "" {
 			if all := p.list(wire.Filter{Queue: request.Queue, UniqueKey: request.UniqueKey}); len(all) > 0 {
@@ -97,10 +108,17 @@ func (p *inPlace) do(ctx context.Context, call nodes.Call) (err error) {
 }
 
 func (p *inPlace) submit(ctx context.Context, requests ...*wire.Submit) ([]*wire.Task, error) {
+	if len(requests) > maxBatch {
+		p.warn("a server rejects a batch of more than 1,000 tasks; split it with slices.Chunk")
+	}
 	var tasks []*wire.Task
 	for _, request := range requests {
+		if holder := p.duplicateOf(request, tasks); holder != nil {
+			tasks = append(tasks, holder)
+			continue
+		}
 		if p.worker == nil {
-			p.record(request, nil)
+			p.record(&recordedTask{}, request)
 		} else if err := p.run(ctx, request); err != nil {
 			return nil, err
 		}
@@ -109,13 +127,29 @@ func (p *inPlace) submit(ctx context.Context, requests ...*wire.Submit) ([]*wire
 	return tasks, nil
 }
 
+// awaitOtherSubmit waits for a task that a concurrent submit is running. A handler might be waiting for itself.
+func (p *inPlace) awaitOtherSubmit(ctx context.Context, uuid string) {
+	if found := p.find(uuid); found.isLive() && found.hasDuplicate && JobFrom(ctx).client == nil {
+		select {
+		case <-found.running.Done():
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (t recordedTask) isLive() bool {
+	return t.running != nil && t.running.Err() == nil && !t.IsArchived && t.Task.CurrentState != StateDead
+}
+
 // record also gives the request a uuid.
-func (p *inPlace) record(request *wire.Submit, values *memory.Task) (isNew bool) {
+func (p *inPlace) record(added *recordedTask, request *wire.Submit) (isNew bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if request.UUID = cmp.Or(request.UUID, wire.NewUUID()); p.byUUID[request.UUID] != nil {
+		p.warnIfDifferent(request, p.byUUID[request.UUID].Task)
 		return false
 	}
+	p.warnIfUnlikeServer(request)
 	now := wire.Nanoseconds(time.Now())
 	task := &wire.Task{
 		UUID: request.UUID, Queue: request.Queue, CurrentState: StateWaiting, SubmitTime: now, UpdateTime: now,
@@ -123,8 +157,9 @@ func (p *inPlace) record(request *wire.Submit, values *memory.Task) (isNew bool)
 		UniqueKey: request.UniqueKey, MaxAttempts: request.MaxAttempts, RetryBackoff: request.RetryBackoff,
 		KeepResult: request.KeepResult, Run: request.Run, Costs: request.Costs,
 	}
-	added := &recordedTask{wire.TaskDetails{Task: task}, request.After, values}
+	added.Task, added.parts = task, request.After
 	p.all, p.byUUID[task.UUID] = append(p.all, added), added
+	p.recordKey(request, added)
 	return true
 }
 
@@ -168,9 +203,13 @@ func (p *inPlace) find(uuid string) recordedTask {
 func (p *inPlace) parts(join string) (parts []wire.Part) {
 	for _, uuid := range p.find(join).parts {
 		found := p.find(uuid)
-		task := cmp.Or(found.Task, &wire.Task{})
+		task := cmp.Or(found.Task, &wire.Task{UUID: uuid})
+		// Parts with the same unique key are one task.
+		if found.hasDuplicate && slices.ContainsFunc(parts, func(part wire.Part) bool { return part.UUID == task.UUID }) {
+			continue
+		}
 		parts = append(parts, wire.Part{
-			UUID: uuid, State: task.CurrentState, LastError: task.LastError, Result: found.Result, ResultMissing: found.ResultMissing,
+			UUID: task.UUID, State: task.CurrentState, LastError: task.LastError, Result: found.Result, ResultMissing: found.ResultMissing,
 		})
 	}
 	return parts

@@ -62,12 +62,16 @@ func InPlaceReplay() WorkerOption {
 type inPlaceHost struct {
 	*inPlace
 	ctx context.Context
+	// Ends when the submit returns.
+	running context.Context
 }
 
 func (p *inPlace) run(ctx context.Context, request *wire.Submit) error {
 	// The submitter may be a step of another task.
 	ctx = context.WithValue(context.WithValue(ctx, stepKey{}, ""), uncancelableKey{}, nil)
-	world := memory.World{Host: inPlaceHost{p, ctx}, Replays: p.worker.replays, Signals: p.worker.signals}
+	running, end := context.WithCancel(context.Background())
+	defer end()
+	world := memory.World{Host: inPlaceHost{p, ctx, running}, Replays: p.worker.replays, Signals: p.worker.signals}
 	return world.Run(request)
 }
 
@@ -75,7 +79,7 @@ func (h inPlaceHost) Record(task *memory.Task) memory.Ending {
 	if parent := task.Parent(); parent != nil {
 		inherit(task.Request.Metadata, parent.Metadata)
 	}
-	if h.record(task.Request, task) {
+	if h.record(&recordedTask{values: task, running: h.running}, task.Request) {
 		return memory.Ending{}
 	}
 	known := h.find(task.Request.UUID)
@@ -87,9 +91,7 @@ func (h inPlaceHost) Archive(task *memory.Task) {
 }
 
 func (h inPlaceHost) Warn(warning string) {
-	if _, isKnown := h.warned.LoadOrStore(warning, true); !isKnown {
-		h.worker.client.log().Warn(warning)
-	}
+	h.warn(warning)
 }
 
 func (h inPlaceHost) Attempt(task *memory.Task) memory.Ending {
@@ -144,6 +146,7 @@ func (h inPlaceHost) complete(task *memory.Task, complete wire.Complete) memory.
 		found.Task.CurrentState, found.IsArchived = StateCompleted, true
 		found.Result, found.ResultMissing = complete.Result, complete.ResultMissing
 	})
+	h.passKeyOn(task.Request, complete)
 	if _, err := h.submit(h.ctx, complete.FurtherTasks...); err != nil {
 		return memory.Ending{State: StateDead, Err: err}
 	}

@@ -40,7 +40,6 @@ type Job struct {
 	hasEnded            atomic.Bool
 	fallbackBackoff     wire.Backoff
 	fallbackMaxAttempts wire.Int
-	handlesCancel       bool
 	watched             *contexts.Watched
 	// Nil for a task that runs in place.
 	held *link.HeldTask

@@ -83,11 +83,16 @@ func (c *Client) send(ctx context.Context, request fields, message Message) (rec
 	if request["value"], err = encodeAny(message.Value); err != nil {
 		return receipt, errorf(ErrArguments, "topic %q: %w", message.Topic, err)
 	}
-	call := nodes.Call{Method: "SendMessage", Request: request, Answer: &receipt, Key: cmp.Or(message.IdempotencyKey, nodes.NewKey())}
-	if err = c.do(ctx, call); err == nil && receipt.UUID == "" {
+	var response struct {
+		Receipt
+		Warnings []string
+	}
+	call := nodes.Call{Method: "SendMessage", Request: request, Answer: &response, Key: cmp.Or(message.IdempotencyKey, nodes.NewKey())}
+	if err = c.do(ctx, call); err == nil && response.UUID == "" {
 		err = errorf(ErrNotFound, "topic %q: no such task is live", message.Topic)
 	}
-	return receipt, err
+	c.warnOnce(response.Warnings...)
+	return response.Receipt, err
 }
 
 // Reply replies to the message that the handler has received under this name. It is saved as NAME/reply.
@@ -118,8 +123,12 @@ func publish(ctx context.Context, name string, value any, newRequest func(*steps
 	if request.Value, err = encodeAny(value); err != nil {
 		return job.journal.Fail(name, err)
 	}
-	if err = job.journal.RequireRecovery(name); err == nil {
-		_, err = own.Write(request)
+	if err = job.journal.RequireRecovery(name); err != nil {
+		return err
+	}
+	step, err := own.Write(request)
+	if err == nil && step.Source == wire.FromCanceled {
+		return job.journal.RaiseCancel()
 	}
 	return err
 }

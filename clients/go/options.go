@@ -1,11 +1,13 @@
 package corndogs
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
 	"time"
 
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -14,6 +16,8 @@ const DefaultQueue = "default"
 
 // functionKey is the metadata key that names a task's function.
 const functionKey = "function"
+
+const defaultCapSeconds, defaultJitterPercent = 3600, 20
 
 // Option configures a task. The definition's options are applied first, then those of the arguments (see [HasOptions]),
 // then those of the submit. The last one wins.
@@ -32,7 +36,9 @@ type settings struct {
 	timeLimit time.Duration
 	aliases   []string
 
-	hasPriority, handlesCancel bool
+	cancelRule steps.CancelRule
+
+	hasPriority, hasKeyOption, sharesKey bool
 }
 
 func defaults(name string) settings {
@@ -40,7 +46,7 @@ func defaults(name string) settings {
 		Queue:             DefaultQueue,
 		Metadata:          map[string]string{functionKey: name},
 		MaxAttempts:       25,
-		RetryBackoff:      &wire.Backoff{Initial: 1, Cap: 3600, FactorPercent: 200, JitterPercent: 20},
+		RetryBackoff:      &wire.Backoff{Initial: 1, Cap: defaultCapSeconds, FactorPercent: 200, JitterPercent: defaultJitterPercent},
 		QueueMaxAttempts:  true,
 		QueueRetryBackoff: true,
 	}}
@@ -58,12 +64,22 @@ func (s settings) with(options []Option) settings {
 // fallbacks returns the retry policy that a definition declares, for tasks that were submitted without one.
 func (s *settings) fallbacks() (backoff wire.Backoff, maxAttempts wire.Int) {
 	if !s.request.QueueRetryBackoff && s.request.RetryBackoff.Initial > 0 {
-		backoff = *s.request.RetryBackoff
+		backoff = *s.completeBackoff()
 	}
 	if !s.request.QueueMaxAttempts {
 		maxAttempts = s.request.MaxAttempts
 	}
 	return backoff, maxAttempts
+}
+
+// completeBackoff adds the default cap and jitter if neither a cap nor the attempts were chosen. For a submit, the server
+// does that, because the queue may set the attempts.
+func (s *settings) completeBackoff() *wire.Backoff {
+	backoff := *s.request.RetryBackoff
+	if s.request.QueueMaxAttempts && backoff.Cap == 0 {
+		backoff.Cap, backoff.JitterPercent = max(backoff.Initial, defaultCapSeconds), cmp.Or(backoff.JitterPercent, defaultJitterPercent)
+	}
+	return &backoff
 }
 
 type option func(*settings)
@@ -113,7 +129,8 @@ func MaxAttempts(attempts int) Option {
 type Backoff struct {
 	// Initial is the first delay.
 	Initial time.Duration
-	// Cap is the maximum delay; 0 means one year.
+	// Cap is the maximum delay. If it is 0 and neither [MaxAttempts] nor the queue sets the attempts, the cap is one hour
+	// or Initial, whichever is longer, and a Jitter of 0 means 0.2. Otherwise, 0 means one year.
 	Cap time.Duration
 	// Factor is the multiplier applied to each successive delay, from 1 to 100; 0 means 2.
 	Factor float64
@@ -148,13 +165,14 @@ func backoffOf(message *wire.Backoff) Backoff {
 }
 
 // Unique sets a key that only one live task of the queue may have. A duplicate submit returns that task, with
-// [TaskInfo.Existing] set.
+// [TaskInfo.Existing] set. All definitions of a queue share its keys, so put the function's name into each key, as in
+// "charge-7", or declare [SharesKey].
 func Unique(key string) Option {
 	return unique(key, "")
 }
 
 // Replace is like [Unique], but the existing task gets the new arguments. If a worker holds that task, a new task is
-// created, which runs after it.
+// created, which runs after it. A waiting task of another function is canceled instead.
 func Replace(key string) Option {
 	return unique(key, "UNIQUE_MODE_REPLACE")
 }
@@ -162,13 +180,21 @@ func Replace(key string) Option {
 // Debounce is like [Replace], but the task also waits until it has not been submitted again for the duration quiet.
 func Debounce(key string, quiet time.Duration) Option {
 	return option(func(s *settings) {
-		unique(key, "UNIQUE_MODE_DEBOUNCE").apply(s)
+		unique(key, debounceMode).apply(s)
 		Delay(quiet).apply(s)
 	})
 }
 
+const debounceMode = "UNIQUE_MODE_DEBOUNCE"
+
 func unique(key, mode string) Option {
-	return option(func(s *settings) { s.request.UniqueKey, s.request.UniqueMode = key, mode })
+	return option(func(s *settings) { s.request.UniqueKey, s.request.UniqueMode, s.hasKeyOption = key, mode, true })
+}
+
+// SharesKey declares that tasks of other functions use the same [Unique] key on purpose. Without it, a submit that meets
+// such a task logs a warning, and its [Pending.Result] returns [ErrResultMissing].
+func SharesKey() Option {
+	return option(func(s *settings) { s.sharesKey = true })
 }
 
 // UUID sets the task's uuid, so that submitting the same task again, for example after a crash, doesn't create a
@@ -230,10 +256,17 @@ func TimeLimit(span time.Duration) Option {
 	return option(func(s *settings) { s.timeLimit = span })
 }
 
-// HandlesCancel lets the handler compensate when its task is canceled: a step or wait of each goroutine returns
-// [ErrCanceled], and the context stays valid. Compensations use [Uncancelable]. It is valid only in definitions.
+// HandlesCancelStrictly lets the handler compensate when its task is canceled. From then on, only [Uncancelable] starts
+// steps: every other new step, wait, child, [Publish] and [Reply] returns [ErrCanceled], in all goroutines and replays.
+// The handler's context stays valid. It is valid only in definitions.
+func HandlesCancelStrictly() Option {
+	return option(func(s *settings) { s.cancelRule = steps.Strict })
+}
+
+// HandlesCancel is like [HandlesCancelStrictly], for existing handlers that compensate outside [Uncancelable]. Steps may
+// still start after a cancellation, and a handler that has caught an error may complete without receiving [ErrCanceled].
 func HandlesCancel() Option {
-	return option(func(s *settings) { s.handlesCancel = true })
+	return option(func(s *settings) { s.cancelRule = steps.Lenient })
 }
 
 // Aliases sets previous names, which queued tasks may still use. It is valid only in definitions.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -17,6 +18,8 @@ type handler struct {
 	batch Batch
 	// The definition's limit, or else the worker's.
 	timeLimit time.Duration
+	// The settings of a task whose arguments have their zero value.
+	sample settings
 	// decode sets a job's arguments, which call passes to the handler.
 	decode func(*Job) error
 	call   func(context.Context, []*Job) error
@@ -34,7 +37,7 @@ func register[A any](worker *Worker, defined *definition, batch Batch, call func
 		job.arguments = &arguments
 		return err
 	}}
-	added.timeLimit = cmp.Or(defined.settings.timeLimit, worker.timeLimit)
+	added.timeLimit, added.sample = cmp.Or(defined.settings.timeLimit, worker.timeLimit), sampleSettings[A](defined)
 	worker.mu.Lock()
 	defer worker.mu.Unlock()
 	if worker.hasRun {
@@ -47,6 +50,21 @@ func register[A any](worker *Worker, defined *definition, batch Batch, call func
 		worker.byName[name] = added
 	}
 	worker.handlers = append(worker.handlers, added)
+}
+
+// warnAboutHandlers logs the options that can't have their effect. It follows the last registration.
+func (w *Worker) warnAboutHandlers() {
+	for at, known := range w.handlers {
+		if known.batch.Size > 0 && known.settings.cancelRule != steps.Unhandled {
+			w.client.warnOnce(known.name + ": a batch handler cannot handle cancellations, because it has no durable steps")
+		}
+		for _, earlier := range w.handlers[:at] {
+			if known.hasKeysOf(earlier) {
+				w.client.warnOnce(fmt.Sprintf("%s and %s have the same unique keys in queue %q, so a live task of one prevents the other's; %s",
+					earlier.name, known.name, known.sample.request.Queue, collisionRemedy))
+			}
+		}
+	}
 }
 
 // handlerOf finds the handler that a task names. A task without a name, such as one from the command line, gets the

@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"runtime"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/contexts"
@@ -84,24 +83,24 @@ func StepKey(ctx context.Context) string {
 	return key
 }
 
-// Uncancelable returns a context whose steps and waits leave [ErrCanceled] to a later operation.
+// Uncancelable returns a context whose steps and waits run although the task is canceled. Use it for compensations.
 // It ends with ctx, unless that is canceled with the cause ErrCanceled, as by an errgroup.
 func Uncancelable(ctx context.Context) context.Context {
 	protect := func() {}
 	if job := JobFrom(ctx); job.watched != nil && StepKey(ctx) == "" {
-		job.journal.Protect(true)
-		// A handler may create the context long before it compensates, so each use counts too.
-		var wasUsed atomic.Bool
-		ctx, protect = contexts.Detach(ctx, job.watched, ErrCanceled), func() { job.journal.Protect(!wasUsed.Swap(true)) }
+		if ctx = contexts.Detach(ctx, job.watched, ErrCanceled); !job.journal.IsStrict() {
+			protect = job.journal.EnterUncancelable()
+		}
 	}
 	return context.WithValue(ctx, uncancelableKey{}, protect)
 }
 
 // CancelRequested reports whether a cancellation is pending, as of the last heartbeat. A long step can then return
-// [ErrCanceled]. See [HandlesCancel].
+// [ErrCanceled]. See [HandlesCancelStrictly].
 func CancelRequested(ctx context.Context) bool {
 	journal := JobFrom(ctx).journal
-	return journal != nil && ctx.Value(uncancelableKey{}) == nil && journal.Store.IsCanceling() && !journal.HasRaisedCancel.Load()
+	return journal != nil && ctx.Value(uncancelableKey{}) == nil && journal.Store.IsCanceling() &&
+		(journal.IsStrict() || !journal.HasRaisedCancel.Load())
 }
 
 // Patched returns false, now and in every replay, if the task passed this point before this call was deployed.
@@ -131,7 +130,7 @@ func (j *Job) nested(ctx context.Context, name string) context.Context {
 
 // beginWork is like begin, for a step, wait or child, which a cancellation prevents.
 func (j *Job) beginWork(ctx context.Context, own *steps.Operation) (context.Context, error) {
-	if j.journal != nil {
+	if j.journal != nil && !j.journal.IsStrict() {
 		own.OnCancel = j.onCancel(ctx)
 		if err := j.journal.StopIfCanceled(own); err != nil {
 			return nil, err
@@ -146,13 +145,15 @@ func (j *Job) begin(ctx context.Context, own *steps.Operation, reserves bool) (c
 		return nil, errorf(ErrInvalid, "step %q requires the context of a running handler of a single task", own.Name)
 	}
 	own.OnCancel, own.IsNested = cmp.Or(own.OnCancel, j.onCancel(ctx)), StepKey(ctx) != ""
+	// An errgroup may cancel the context at another point in each run, so only the server's response makes replays agree.
+	isLeftToServer := j.journal.IsStrict() && !own.IsNested && j.isEndedByCancel(ctx)
 	if protect, ok := ctx.Value(uncancelableKey{}).(func()); ok && !own.IsNested {
 		protect()
-	} else if !own.IsNested && j.journal.CompensatesUnprotected() {
+	} else if !own.IsNested && (isLeftToServer || !j.journal.IsStrict() && j.journal.CompensatesUnprotected()) {
 		ctx = contexts.Detach(ctx, j.watched, ErrCanceled)
 	}
 	// A replay may reach a saved step only after a sibling's failure, and the handler needs its value to undo it.
-	if ctx.Err() != nil && (j.watched.Context.Err() != nil || !j.journal.HasSaved(own.Name)) {
+	if !isLeftToServer && ctx.Err() != nil && (j.watched.Context.Err() != nil || !j.journal.HasSaved(own.Name)) {
 		return nil, cmp.Or(j.journal.Halted(), j.cause(ctx))
 	}
 	if try := j.journal.TryAround(ctx); try != nil {
@@ -171,25 +172,19 @@ func (j *Job) begin(ctx context.Context, own *steps.Operation, reserves bool) (c
 // cause is like context.Cause, but a branch that has canceled its siblings doesn't hide ErrCanceled from them.
 func (j *Job) cause(ctx context.Context) error {
 	cause := context.Cause(ctx)
-	if cause == context.Canceled && j.journal.HasRaisedCancel.Load() && j.onCancel(ctx) == wire.Raise && j.watched.Context.Err() == nil {
+	if cause == context.Canceled && j.journal.HasRaisedCancel.Load() && j.onCancel(ctx) != wire.Defer && j.watched.Context.Err() == nil {
 		return ErrCanceled
 	}
 	return cause
 }
 
+// isEndedByCancel reports whether a branch has canceled the context after the task's cancellation.
+func (j *Job) isEndedByCancel(ctx context.Context) bool {
+	return j.journal.HasRaisedCancel.Load() && j.watched.Context.Err() == nil && errors.Is(j.cause(ctx), ErrCanceled)
+}
+
 func (j *Job) onCancel(ctx context.Context) string {
-	switch {
-	case !j.handlesCancel:
-		return ""
-	case !j.journal.Store.HasRecovery():
-		j.journal.Store.WarnOnce("HandlesCancel requires cluster version 6; a canceled task ends without running its handler")
-		return ""
-	case ctx.Value(uncancelableKey{}) != nil, StepKey(ctx) != "":
-		return wire.Defer
-	case j.journal.Store.HasOrder() && !j.journal.HasRaisedCancel.Load():
-		return wire.Always
-	}
-	return wire.Raise
+	return j.journal.OnCancel(ctx.Value(uncancelableKey{}) != nil || StepKey(ctx) != "")
 }
 
 func (j *Job) stepPolicy(ctx context.Context, name string, options []Option) (_ *wire.StepRetry, timeout time.Duration, _ error) {
@@ -206,7 +201,7 @@ func (j *Job) stepPolicy(ctx context.Context, name string, options []Option) (_ 
 	case StepKey(ctx) != "":
 		return nil, 0, j.journal.Fail(name, "a task cannot wait for a retry inside a step")
 	}
-	return &wire.StepRetry{MaxAttempts: given.request.MaxAttempts, Backoff: given.request.RetryBackoff}, given.timeLimit, j.journal.RequireRecovery(name)
+	return &wire.StepRetry{MaxAttempts: given.request.MaxAttempts, Backoff: given.completeBackoff()}, given.timeLimit, j.journal.RequireRecovery(name)
 }
 
 // callStepWithin is like callStep, with the timeout of this step or of one around it.

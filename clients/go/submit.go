@@ -45,6 +45,8 @@ func (c *Client) submit(ctx context.Context, request *wire.Submit) (TaskInfo, er
 	if answer.Task == nil {
 		return TaskInfo{}, callError("SubmitTask", errIncomplete)
 	}
+	c.warnOnce(answer.Warnings...)
+	c.warnIfOwnKey(ctx, request, answer.Task)
 	task := infoOf(answer.Task)
 	task.Existing = answer.Existing
 	return task, nil
@@ -78,8 +80,10 @@ func (c *Client) submitMany(ctx context.Context, requests []*wire.Submit) ([]Tas
 	if len(answer.Tasks) != len(requests) || slices.Contains(answer.Tasks, nil) {
 		return nil, callError("SubmitTasks", errIncomplete)
 	}
+	c.warnOnce(answer.Warnings...)
 	tasks := make([]TaskInfo, len(requests))
 	for at, task := range answer.Tasks {
+		c.warnIfOwnKey(ctx, requests[at], task)
 		call.RestorePayload(task, requests[at])
 		tasks[at] = infoOf(task)
 		tasks[at].Existing = requests[at].UniqueKey != "" && !strings.EqualFold(task.UUID, requests[at].UUID)
@@ -90,10 +94,27 @@ func (c *Client) submitMany(ctx context.Context, requests []*wire.Submit) ([]Tas
 // Gather submits parts, and a join that can be claimed once all of them have finished (fan-out/fan-in). It returns the
 // join, whose handler reads their results with [Parts].
 //
-// Up to 999 parts are submitted atomically, together with the join. With more parts, a failed call may already have
-// submitted some of them, so give each a [UUID] and repeat the call. If another task has the join's unique key, that
-// task is returned as existing, and doesn't wait for these parts.
+// Up to 999 parts are submitted atomically, together with the join. With more parts, Gather logs a warning and calls
+// [Client.GatherChunked]. If another task has the join's unique key, that task is returned as existing, and doesn't wait
+// for these parts.
 func (c *Client) Gather(ctx context.Context, join Submission, parts ...Submission) (TaskInfo, error) {
+	if len(parts) >= maxBatch {
+		c.warnOnce("Gather is not atomic with more than 999 parts; call GatherChunked to accept that, or GatherAtomic to get an error")
+	}
+	return c.GatherChunked(ctx, join, parts...)
+}
+
+// GatherAtomic is like [Client.Gather], but returns [ErrInvalid] for more than 999 parts.
+func (c *Client) GatherAtomic(ctx context.Context, join Submission, parts ...Submission) (TaskInfo, error) {
+	if len(parts) >= maxBatch {
+		return TaskInfo{}, errorf(ErrInvalid, "at most %d parts can be submitted atomically, got %d", maxBatch-1, len(parts))
+	}
+	return c.GatherChunked(ctx, join, parts...)
+}
+
+// GatherChunked is like [Client.Gather], and submits any number of parts in batches of 1,000. A failed call may already
+// have submitted some of them, so give each a [UUID] and repeat the call.
+func (c *Client) GatherChunked(ctx context.Context, join Submission, parts ...Submission) (TaskInfo, error) {
 	requests, err := c.gatherRequests(ctx, join, parts)
 	if err != nil {
 		return TaskInfo{}, err
@@ -147,6 +168,9 @@ func (c *Client) requests(ctx context.Context, tasks ...Submission) ([]*wire.Sub
 		if len(request.Inputs) > 0 && c.inPlace == nil {
 			return nil, errorf(ErrInvalid, "inputs at virtual times require an in-place client")
 		}
+		if request.UniqueMode == debounceMode && request.NotBefore == 0 {
+			c.warnOnce(request.Metadata[functionKey] + ": Debounce has the effect of Replace, because its duration is not positive")
+		}
 		request.Run = cmp.Or(request.Run, run)
 		inherit(request.Metadata, carried)
 		requests[at] = request
@@ -158,7 +182,7 @@ func (c *Client) requests(ctx context.Context, tasks ...Submission) ([]*wire.Sub
 func inherit(metadata, from map[string]string) {
 	_, isTraced := metadata[traceParent]
 	for key, value := range from {
-		if _, has := metadata[key]; !has && !(isTraced && key == traceState) {
+		if _, has := metadata[key]; !has && key != sharedKeyLabel && !(isTraced && key == traceState) {
 			metadata[key] = value
 		}
 	}

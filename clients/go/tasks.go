@@ -151,12 +151,12 @@ func noTask(uuid string) error {
 }
 
 // Cancel cancels a task, and the context of its handler if one is running. It returns [ErrNotFound] if no live task has
-// the uuid. A task with [HandlesCancel] stays live until its handler has compensated.
+// the uuid. A task with [HandlesCancelStrictly] stays live until its handler has compensated.
 func (c *Client) Cancel(ctx context.Context, uuid string) error {
 	return c.cancel(ctx, uuid, wire.Target{UUID: uuid})
 }
 
-// ForceCancel is like [Client.Cancel], but ends the task immediately, despite [HandlesCancel].
+// ForceCancel is like [Client.Cancel], but ends the task immediately, despite [HandlesCancelStrictly].
 func (c *Client) ForceCancel(ctx context.Context, uuid string) error {
 	if err := c.cancel(ctx, uuid, fields{"uuid": uuid, "force": true}); Reason(err) != wire.UnknownField {
 		return err

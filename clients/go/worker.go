@@ -166,6 +166,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	if err != nil {
 		return errorf(ErrInvalid, "%w", err)
 	}
+	w.warnAboutHandlers()
 	if ctx.Err() != nil || w.halted.Err() != nil {
 		return nil
 	}

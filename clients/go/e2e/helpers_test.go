@@ -166,9 +166,13 @@ func (l *logged) Write(line []byte) (int, error) {
 }
 
 func (l *logged) has(part string) bool {
+	return l.count(part) > 0
+}
+
+func (l *logged) count(part string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return strings.Contains(l.text.String(), part)
+	return strings.Count(l.text.String(), part)
 }
 
 func (l *logged) logger() *slog.Logger {

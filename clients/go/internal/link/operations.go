@@ -10,9 +10,6 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
-// How many distinct warnings a worker logs.
-const maxWarnings = 1000
-
 // pendingOperation is an operation that is waiting for its response.
 type pendingOperation struct {
 	message json.RawMessage
@@ -91,7 +88,7 @@ func (h *HeldTask) End(ctx context.Context, task *wire.Task, operation wire.Oper
 			result, err = h.Send(form)(ctx)
 		}
 		return err
-	}, h.link.warnOnce)
+	}, h.link.nodes.WarnOnce)
 	return result.State, err
 }
 
@@ -118,7 +115,7 @@ func (l *Link) send(operation wire.Operation) Response {
 			if !hasStream {
 				return byCall(ctx)
 			}
-			l.warnOnce(result.Warnings...)
+			l.nodes.WarnOnce(result.Warnings...)
 			return result, result.Err()
 		case <-ctx.Done():
 		case <-timer.C:
@@ -147,20 +144,6 @@ func (l *Link) call(ctx context.Context, operation wire.Operation) (wire.Operati
 	} else if err == nil {
 		err = wire.Errorf(wire.NotFound, "the task no longer exists")
 	}
-	l.warnOnce(response.Warnings...)
+	l.nodes.WarnOnce(response.Warnings...)
 	return response.OperationResult, err
-}
-
-func (l *Link) warnOnce(warnings ...string) {
-	for _, warning := range warnings {
-		l.mu.Lock()
-		isNew := !l.warned[warning] && len(l.warned) < maxWarnings
-		if isNew {
-			l.warned[warning] = true
-		}
-		l.mu.Unlock()
-		if isNew {
-			l.nodes.Log().Warn(warning)
-		}
-	}
 }

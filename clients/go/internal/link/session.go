@@ -88,7 +88,6 @@ type Link struct {
 	abandoned map[wire.Lease]bool
 	// Closed and replaced when the last task is freed.
 	emptied              chan struct{}
-	warned               map[string]bool
 	hasNoStream          bool
 	lastID               wire.Int
 	pending              map[wire.Int]*pendingOperation
@@ -101,7 +100,7 @@ func New(to *nodes.Nodes, options Options) *Link {
 	l := &Link{
 		Options: options, nodes: to, claim: options.Claim, session: rand.Text(),
 		wake: make(chan struct{}, 1), emptied: make(chan struct{}), checkedAt: time.Now(), abandoned: map[wire.Lease]bool{},
-		held: map[wire.Lease]*HeldTask{}, pending: map[wire.Int]*pendingOperation{}, warned: map[string]bool{},
+		held: map[wire.Lease]*HeldTask{}, pending: map[wire.Int]*pendingOperation{},
 		attempts: map[string][]*HeldTask{}, exiting: make(chan struct{}),
 	}
 	l.header = http.Header{
@@ -255,6 +254,6 @@ func (l *Link) learn(ctx context.Context, announced wire.Capabilities) {
 	if announced.Has(wire.CanQueueWeights) {
 		l.claim.QueueWeights = l.Claim.QueueWeights
 	} else if len(l.Claim.QueueWeights) > 0 {
-		l.warnOnce("queue weights are ignored until all nodes of the cluster are upgraded")
+		l.nodes.WarnOnce("queue weights are ignored until all nodes of the cluster are upgraded")
 	}
 }

@@ -29,6 +29,11 @@ func (s StepStore) HasOrder() bool {
 	return s.Held.link.capabilities.Load().Has(wire.CanStepOrder)
 }
 
+// HasStrictCancel implements steps.Store.
+func (s StepStore) HasStrictCancel() bool {
+	return s.Held.link.capabilities.Load().Has(wire.CanStrictCancel)
+}
+
 // Linger implements steps.Store.
 func (StepStore) Linger() time.Duration { return time.Second }
 
@@ -44,7 +49,7 @@ func (s StepStore) IsStopping() bool {
 
 // WarnOnce implements steps.Store.
 func (s StepStore) WarnOnce(warning string) {
-	s.Held.link.warnOnce(warning)
+	s.Held.link.nodes.WarnOnce(warning)
 }
 
 // Load implements steps.Store.

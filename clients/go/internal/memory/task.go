@@ -2,6 +2,7 @@ package memory
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -33,6 +34,8 @@ type Task struct {
 	// The order of the values that end waits.
 	order        string
 	openedLosers int
+	// Why a child was rejected, which makes the task dead.
+	rejection error
 
 	isRunning, handlesCancel, isCanceling, wasTold, isCompensating bool
 }
@@ -50,6 +53,9 @@ func (*Task) HasRecovery() bool { return true }
 
 // HasOrder implements steps.Store.
 func (*Task) HasOrder() bool { return true }
+
+// HasStrictCancel implements steps.Store.
+func (*Task) HasStrictCancel() bool { return true }
 
 // Linger implements steps.Store.
 func (*Task) Linger() time.Duration { return 20 * time.Millisecond }
@@ -91,7 +97,10 @@ func (t *Task) Load() (wire.Steps, error) {
 func (t *Task) Begin(request wire.BeginStep) (wire.Step, error) {
 	defer t.lock()()
 	t.catch(request.Caught)
-	t.handlesCancel = request.OnCancel != ""
+	if t.handlesCancel = request.OnCancel != ""; t.postponesCancel(request.OnCancel) {
+		t.WarnOnce(fmt.Sprintf("a canceled task of %q continues with its steps, because its handler has caught an error; "+
+			"use HandlesCancelStrictly, and put compensations inside Uncancelable", t.Request.Metadata["function"]))
+	}
 	switch known := t.steps[request.Name]; {
 	case known.IsFinal():
 	case t.deliversCancel(request.OnCancel):
@@ -125,13 +134,13 @@ func (t *Task) Suspend(request wire.Suspend) (found []wire.Step, err error) {
 	if t.order = request.Order; request.Race != "" {
 		return t.race(request), t.response()
 	} else if request.Poll != nil {
-		return t.poll(request), t.checkLimits()
+		return t.poll(request), t.check()
 	}
 	t.handlesCancel = request.Waits[0].OnCancel != ""
 	t.isCompensating = t.isCompensating && !slices.ContainsFunc(request.Waits, func(wait wire.Wait) bool {
 		return wait.Child == nil && wait.CancelChild == "" && t.steps[wait.Name].Source == ""
 	})
-	for !t.resolve(&request) && !request.KeepsLease && t.checkLimits() == nil {
+	for !t.resolve(&request) && !request.KeepsLease && t.check() == nil {
 		if t != t.world.root {
 			t.awaited = &request
 			return nil, steps.ErrSuspended
@@ -152,17 +161,17 @@ func (t *Task) Suspend(request wire.Suspend) (found []wire.Step, err error) {
 }
 
 func (t *Task) response() error {
-	if err := t.checkLimits(); err != nil || !t.world.Replays {
+	if err := t.check(); err != nil || !t.world.Replays {
 		return err
 	}
 	return steps.ErrSuspended
 }
 
-func (t *Task) checkLimits() error {
+func (t *Task) check() error {
 	if len(t.steps)+len(t.waits) > wire.MaxValues || t.bytes > wire.MaxTaskBytes {
 		return wire.Errorf(wire.InvalidArgument, "a task has at most %d values and %d bytes", wire.MaxValues, wire.MaxTaskBytes)
 	}
-	return nil
+	return t.rejection
 }
 
 func (t *Task) values() []wire.Step {
@@ -198,7 +207,12 @@ func (t *Task) catch(all []wire.Caught) {
 }
 
 func (t *Task) deliversCancel(onCancel string) bool {
-	return (onCancel == wire.Always || onCancel == wire.Raise && !t.wasTold) && t.isCanceling && !t.isCompensating
+	isDue := onCancel == wire.Always || onCancel == wire.Raise && !t.wasTold
+	return t.isCanceling && (onCancel == wire.Strict || isDue && !t.isCompensating)
+}
+
+func (t *Task) postponesCancel(onCancel string) bool {
+	return t.isCanceling && t.isCompensating && !t.wasTold && (onCancel == wire.Always || onCancel == wire.Raise)
 }
 
 func (t *Task) deliverCancel(name string) {

@@ -137,18 +137,25 @@ func (t *Task) open(wait wire.Wait) {
 	case wait.Timeout < 0:
 		t.timeOut(wait.Name)
 	case wait.Child != nil:
-		known = t.addWait(wait.Name)
-		if !wait.HasOwnPriority {
-			wait.Child.Priority = t.Request.Priority
-		}
-		known.child = &Task{Request: wait.Child, parent: known}
-		t.world.add(known.child)
+		t.submitChild(wait)
 	default:
 		known = t.addWait(wait.Name)
 		if known.isSignal = !wait.IsSleep && wait.Topic == ""; wait.Timeout > 0 {
 			known.deadline = t.world.after(wait.Timeout.Duration())
 		}
 	}
+}
+
+func (t *Task) submitChild(wait wire.Wait) {
+	if t.rejection = cmp.Or(t.rejection, t.world.Host.CheckChild(wait.Name, wait.Child)); t.rejection != nil {
+		return
+	}
+	if !wait.HasOwnPriority {
+		wait.Child.Priority = t.Request.Priority
+	}
+	opened := t.addWait(wait.Name)
+	opened.child = &Task{Request: wait.Child, parent: opened}
+	t.world.add(opened.child)
 }
 
 func (t *Task) cancelChild(wait wire.Wait) {

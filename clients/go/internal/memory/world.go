@@ -34,6 +34,8 @@ type Ending struct {
 type Host interface {
 	// Record returns an ending if the task exists already.
 	Record(*Task) Ending
+	// CheckChild returns the error with which a server would reject a child.
+	CheckChild(name string, child *wire.Submit) error
 	Attempt(*Task) Ending
 	Archive(*Task)
 	Warn(warning string)

@@ -46,6 +46,7 @@ type Options struct {
 	TLS                  *tls.Config
 	RetryFor, TryTimeout time.Duration
 	Log                  func() *slog.Logger
+	WarnOnce             func(warnings ...string)
 }
 
 // Nodes sends each call to the node that responded last, and fails over to the others in turn.

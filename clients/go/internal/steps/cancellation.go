@@ -1,38 +1,71 @@
 package steps
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
+// Marks the point at which the cancellation had reached all concurrent operations.
+const branchesMarker = "cancellation/branches"
+
+// CancelRule specifies how a handler learns of its task's cancellation.
+type CancelRule int
+
 const (
-	// Marks the point at which the cancellation had reached all concurrent operations.
-	branchesMarker = "cancellation/branches"
-	// Marks a handler that compensates outside Uncancelable.
-	unprotectedMarker = "cancellation/unprotected"
+	// Unhandled ends the task without its handler.
+	Unhandled CancelRule = iota
+	// Lenient guesses which operations are compensations; see lenient.go.
+	Lenient
+	// Strict lets only the operations inside Uncancelable begin.
+	Strict
 )
 
 // cancellation is what the branches of one run know about their task's cancellation.
 type cancellation struct {
-	// The goroutines that have received it in place of a value.
-	told map[string]bool
-	// The operations that did not begin, although they may have been compensations.
-	stopped   int
-	hasWarned sync.Once
+	rule CancelRule
 	// The handler's own goroutine.
 	root string
-	// Whether any goroutine, and the root, has used Uncancelable since the handler was told.
-	isProtected, isRootProtected bool
-	// Whether a goroutine, possibly the root, was waiting inside Uncancelable when the first one was told.
-	hasUnaware bool
+	// Whether another goroutine has received the cancellation, or was in an operation when the handler ended.
+	hasOthers bool
+	// Without strict_cancel, the server postpones a cancellation after any error that is not marked as protected.
+	protectsErrors bool
 
 	isReleased, hasHandlerEnded bool
+}
+
+// SetCancelRule must precede the handler.
+func (j *Journal) SetCancelRule(rule CancelRule) {
+	if rule == Strict && !j.Store.HasOrder() {
+		if rule = Lenient; j.Store.HasRecovery() {
+			j.warn("HandlesCancelStrictly returns ErrCanceled only once until the cluster version is 7")
+		}
+	}
+	j.rule, j.protectsErrors = rule, rule == Strict && !j.Store.HasStrictCancel()
+}
+
+// IsStrict reports whether the strict rule applies.
+func (j *Journal) IsStrict() bool {
+	return j.rule == Strict
+}
+
+// OnCancel returns how the server treats an operation if the task is canceled.
+func (j *Journal) OnCancel(isUncancelable bool) string {
+	switch {
+	case j.rule == Unhandled:
+		return ""
+	case !j.Store.HasRecovery():
+		j.Store.WarnOnce("HandlesCancel requires cluster version 6; a canceled task ends without running its handler")
+		return ""
+	case isUncancelable:
+		return wire.Defer
+	case j.rule == Lenient:
+		return j.lenientOnCancel()
+	case j.protectsErrors:
+		return wire.Always
+	}
+	return wire.Strict
 }
 
 // SetRoot records that this goroutine calls the handler.
@@ -52,7 +85,12 @@ func (j *Journal) cancelNumber() wire.Int {
 
 // hasCancelSpread reports whether each operation has received the cancellation, or waits inside Uncancelable.
 func (j *Journal) hasCancelSpread() bool {
-	return j.isStalled() && !slices.ContainsFunc(j.blocked(), func(o *Operation) bool { return o.OnCancel == wire.Always })
+	return j.isStalled() && !slices.ContainsFunc(j.blocked(), (*Operation).awaitsCancel)
+}
+
+// awaitsCancel reports whether the server ends the operation's waits once the task is canceled.
+func (o *Operation) awaitsCancel() bool {
+	return o.OnCancel == wire.Always || o.OnCancel == wire.Strict
 }
 
 // releaseCancelIfDue lets the held operations return, or else waits for a change.
@@ -67,7 +105,7 @@ func (o *Operation) releaseCancelIfDue() {
 	case left > 0:
 		o.linger(left)
 	// With a later value, an earlier run has continued from here without the marker.
-	case (len(j.operations) > 1 || goroutineID() != j.root) && !j.expectsBefore(afterAll):
+	case (j.IsStrict() || len(j.operations) > 1 || goroutineID() != j.root) && !j.expectsBefore(afterAll):
 		j.setMarker(branchesMarker)
 	default:
 		j.isReleased = true
@@ -79,63 +117,12 @@ func (o *Operation) releaseCancelIfDue() {
 func (j *Journal) RaiseCancel() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if !j.HasRaisedCancel.Swap(true) {
-		j.hasUnaware = slices.ContainsFunc(j.operations, func(o *Operation) bool { return o.OnCancel == wire.Defer })
+	if !j.IsStrict() {
+		j.recordTold()
 	}
-	j.told[goroutineID()] = true
+	j.hasOthers = j.hasOthers || goroutineID() != j.root
+	j.HasRaisedCancel.Store(true)
 	return ErrCanceled
-}
-
-// StopIfCanceled returns ErrCanceled for new work of a branch that was elsewhere when the others were told.
-func (j *Journal) StopIfCanceled(o *Operation) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	hasBegun := j.steps[o.Name].Source != "" || !o.IsRace && slices.ContainsFunc(o.Events, func(name string) bool { return j.steps[name].Source != "" })
-	hasBegun = hasBegun && (o.IsRace || !slices.ContainsFunc(o.Events, j.followsCancel))
-	if hasBegun || o.OnCancel != wire.Raise || !j.hasToldBranches() || j.knows(unprotectedMarker) || j.hasCallerCompensated() {
-		return nil
-	}
-	if j.isProtected {
-		j.hasWarned.Do(func() {
-			j.warn(fmt.Sprintf("%q did not run, because its task was canceled; if it is a compensation, use Uncancelable", o.Name))
-		})
-	}
-	// The handler may retry its compensation in a loop.
-	if j.stopped++; j.stopped > wire.MaxValues && !j.isProtected {
-		j.replayUnprotected()
-	}
-	return cmp.Or(j.Halted(), ErrCanceled)
-}
-
-// followsCancel reports whether a wait's value arrived after the marker. If that wait was stopped, replays must agree.
-func (j *Journal) followsCancel(name string) bool {
-	step := j.steps[name]
-	return step.Number > j.cancelNumber() && !slices.Contains([]string{wire.FromWorker, wire.FromFailure, wire.Pending}, step.Source)
-}
-
-// hasCallerCompensated applies to the root, and to a goroutine that was told alone, which may run a sequential handler.
-func (j *Journal) hasCallerCompensated() bool {
-	caller := goroutineID()
-	return j.isRootProtected && !j.hasUnaware && caller == j.root || j.isProtected && len(j.told) == 1 && j.told[caller]
-}
-
-// CompensatesUnprotected reports whether this goroutine was told together with others, and omits Uncancelable.
-func (j *Journal) CompensatesUnprotected() bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.knows(unprotectedMarker) && j.told[goroutineID()]
-}
-
-// Protect records a use of Uncancelable. The errors of a branch that enters it don't defer the cancellation of the others.
-func (j *Journal) Protect(enters bool) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.isProtected = j.HasRaisedCancel.Load()
-	j.isRootProtected = j.isRootProtected || j.isProtected && goroutineID() == j.root
-	for name, caught := range j.unreported {
-		caught.IsProtected = caught.IsProtected || enters && j.hasOrder && len(j.operations) > 0
-		j.unreported[name] = caught
-	}
 }
 
 // AwaitCompensations follows the handler, which may have returned the error of its first branch.
@@ -146,7 +133,7 @@ func (j *Journal) AwaitCompensations(ctx context.Context) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.hasHandlerEnded = true
-	for own := (Operation{journal: j}); j.hasToldBranches() && j.Halted() == nil; {
+	for own := (Operation{journal: j}); j.mayHaveOtherBranches() && j.Halted() == nil; {
 		switch left := j.quietIn(j.Store.Linger()); {
 		case ctx.Err() != nil:
 			j.Halt(context.Cause(ctx))
@@ -154,26 +141,28 @@ func (j *Journal) AwaitCompensations(ctx context.Context) {
 			own.sleep(shortPatience)
 		case left > 0:
 			own.linger(left)
-		case j.stopped > 0 && !j.isProtected:
-			j.replayUnprotected()
+		case j.IsStrict():
+			return
 		default:
+			j.replayIfUnprotected()
 			return
 		}
 	}
 }
 
-func (j *Journal) hasToldBranches() bool {
-	return j.HasRaisedCancel.Load() && j.knows(branchesMarker)
+func (j *Journal) mayHaveOtherBranches() bool {
+	if !j.IsStrict() {
+		return j.hasToldBranches()
+	}
+	// The marker is no evidence, because the strict rule always saves it.
+	j.hasOthers = j.hasOthers || len(j.operations) > 0
+	return j.hasBranches || j.hasOthers
 }
 
+// isCompensating includes all waits under the strict rule: they soon end, and their branches may then compensate.
 func (j *Journal) isCompensating() bool {
 	return slices.ContainsFunc(j.operations, func(o *Operation) bool {
-		return !o.isBlocked() || o.OnCancel == wire.Defer || j.steps[o.Name].IsBackingOff ||
+		return j.IsStrict() || !o.isBlocked() || o.OnCancel == wire.Defer || j.steps[o.Name].IsBackingOff ||
 			o.blockedOn.forAll && slices.ContainsFunc(o.blockedOn.waits, func(wait wire.Wait) bool { return wait.Child != nil })
 	})
-}
-
-func (j *Journal) replayUnprotected() {
-	j.setMarker(unprotectedMarker)
-	j.Halt(Replay{errors.New("the handler may compensate outside Uncancelable, so it starts again and may run any step")})
 }

@@ -48,6 +48,8 @@ type Store interface {
 	HasRecovery() bool
 	// HasOrder reports whether it has step_order.
 	HasOrder() bool
+	// HasStrictCancel reports whether it has strict_cancel.
+	HasStrictCancel() bool
 	// Linger returns how long a cancellation waits for branches that are between operations.
 	Linger() time.Duration
 	IsCanceling() bool
@@ -88,6 +90,7 @@ type Journal struct {
 	ledger
 	turns
 	cancellation
+	guesses
 	isLoaded           bool
 	usedNames, running map[string]bool
 	activeAt, polledAt time.Time
@@ -267,7 +270,7 @@ func (j *Journal) Raise(step wire.Step, err error) error {
 		j.ReplaysLastAttempt.Store(true)
 	}
 	if !step.IsHandled && j.Store.HasRecovery() {
-		j.unreported[step.Name] = wire.Caught{Name: step.Name}
+		j.unreported[step.Name] = wire.Caught{Name: step.Name, IsProtected: j.protectsErrors}
 	}
 	return err
 }

@@ -46,3 +46,25 @@ func TestAReportedErrorHidesNoValueFromPolls(t *testing.T) {
 		t.Fatalf("got the horizon %d", j.horizon)
 	}
 }
+
+// olderStore has step_order at most.
+type olderStore struct {
+	orderedStore
+	hasOrder bool
+}
+
+func (s olderStore) HasOrder() bool      { return s.hasOrder }
+func (olderStore) HasRecovery() bool     { return true }
+func (olderStore) HasStrictCancel() bool { return false }
+
+func TestStrictRuleFallsBackOnOlderServers(t *testing.T) {
+	for want, hasOrder := range map[string]bool{wire.Always: true, wire.Raise: false} {
+		j := New(olderStore{hasOrder: hasOrder}, &wire.Task{})
+		j.SetCancelRule(Strict)
+		j.prepare()
+		j.Raise(wire.Step{Name: "failed"}, j.RaiseCancel())
+		if got := j.OnCancel(false); got != want || j.caught()[0].IsProtected != hasOrder {
+			t.Errorf("got %s and %+v, want %s", got, j.caught(), want)
+		}
+	}
+}

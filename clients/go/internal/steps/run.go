@@ -72,16 +72,24 @@ func (j *Journal) setMarker(name string) {
 func (j *Journal) write(request wire.SaveStep, onCancel string) (step wire.Step, err error) {
 	if err = j.Halted(); err == nil && j.mayRun(request.Name) {
 		err = j.whileRunning(request.Name, func() error {
-			if !request.IsMarker && j.flush(request.Name, onCancel) != nil {
+			if !request.IsMarker && (j.announce(request.Name, onCancel) != nil || !j.mayRun(request.Name)) {
 				return j.Halted()
 			}
 			return j.save(request)
 		})
 	}
-	if step = j.steps[request.Name]; err != nil {
+	if step = j.steps[request.Name]; err != nil || step.Source == wire.FromCanceled && !request.IsMarker {
 		return step, err
 	}
 	return step, j.CheckSource(step, wire.FromWorker)
+}
+
+// announce precedes a value without a function. Only the strict rule lets a cancellation take its place.
+func (j *Journal) announce(name, onCancel string) error {
+	if !j.IsStrict() {
+		return j.flush(name, onCancel)
+	}
+	return j.begin(wire.BeginStep{Name: name, OnCancel: onCancel, Caught: j.dueBefore(name)})
 }
 
 // whileRunning delays suspensions.
@@ -126,7 +134,9 @@ func (o *Operation) try(work Work) (err error) {
 		j.raised = append(j.raised, raisedError{name, request.Failure.Message})
 		j.ReplaysLastAttempt.Store(j.steps[name].Source == wire.FromFailure)
 		if j.Store.HasRecovery() {
-			j.unreported[name] = wire.Caught{Name: name, Failure: request.Failure, FallbackMaxAttempts: work.FallbackMaxAttempts, Value: request.Value}
+			j.unreported[name] = wire.Caught{
+				Name: name, Failure: request.Failure, FallbackMaxAttempts: work.FallbackMaxAttempts, Value: request.Value, IsProtected: j.protectsErrors,
+			}
 		}
 	}
 	return err

@@ -28,6 +28,8 @@ type turns struct {
 	// The goroutines that have left an operation and have not entered another, and the latest of them.
 	leftAt     map[string]time.Time
 	turnHolder string
+	// Whether a timer was so late that other handlers must be occupying all processors.
+	isStarved bool
 }
 
 // position has the number at which an operation returns, and that of its value. They differ only for a cancellation.
@@ -111,7 +113,7 @@ func (o *Operation) takeTurn() error {
 		case p.isHeld():
 			o.releaseCancelIfDue()
 		case j.turnLeft() > 0:
-			o.sleep(j.turnLeft())
+			o.awaitTurn()
 		case len(j.operations) > 1 && p.at > j.horizon:
 			j.poll(o.Name, nil)
 		default:
@@ -123,6 +125,21 @@ func (o *Operation) takeTurn() error {
 		}
 	}
 	return j.interruption()
+}
+
+// awaitTurn returns once the previous turn has ended, or after a change. A starved goroutine spins through a short turn,
+// because after a sleep, each value would have to wait for the time slices of the busy handlers.
+func (o *Operation) awaitTurn() {
+	j, began, left := o.journal, time.Now(), o.journal.turnLeft()
+	if !j.isStarved || left > shortTurn {
+		o.sleep(left)
+		j.isStarved = j.isStarved || time.Since(began) > left+fullTurn
+		return
+	}
+	j.unlocked(func() {
+		for time.Since(began) < left {
+		}
+	})
 }
 
 // patienceLeft returns how much longer to wait for a name. A deploy may have removed it, and then many more.

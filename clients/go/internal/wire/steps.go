@@ -19,6 +19,7 @@ const (
 	Raise  = "ON_CANCEL_RAISE"
 	Defer  = "ON_CANCEL_DEFER"
 	Always = "ON_CANCEL_ALWAYS"
+	Strict = "ON_CANCEL_STRICT"
 )
 
 // The values of StepOrder that give a value a place in a replay.

@@ -100,8 +100,9 @@ type Submits struct {
 
 // TaskResponse is any response with one task. Task is nil if there is none.
 type TaskResponse struct {
-	Task     *Task `json:"task"`
-	Existing bool  `json:"existing"`
+	Task     *Task    `json:"task"`
+	Existing bool     `json:"existing"`
+	Warnings []string `json:"warnings"`
 }
 
 // SubmitResults is SubmitEachResponse.
@@ -117,7 +118,8 @@ type SubmitResult struct {
 
 // TasksResponse is any response with several tasks.
 type TasksResponse struct {
-	Tasks []*Task `json:"tasks"`
+	Tasks    []*Task  `json:"tasks"`
+	Warnings []string `json:"warnings"`
 }
 
 // Get is GetTaskRequest.
@@ -291,6 +293,7 @@ const (
 	CanSteps         = "steps"
 	CanStepRecovery  = "step_recovery"
 	CanStepOrder     = "step_order"
+	CanStrictCancel  = "strict_cancel"
 	CanAbandoned     = "abandoned_handlers"
 	CanRelease       = "release"
 	CanRetryFallback = "retry_fallback"

@@ -20,6 +20,8 @@ var (
 	valuesTask = corndogs.NewFunc[values, object]("values")
 	bulkTask   = corndogs.NewFunc[item, int64]("bulk")
 
+	cancelRules = map[string]corndogs.Option{"cancelable": corndogs.HandlesCancel(), "strict": corndogs.HandlesCancelStrictly()}
+
 	// Closed when waiting handlers may continue.
 	gone  = make(chan struct{})
 	letGo = sync.OnceFunc(func() { close(gone) })
@@ -139,7 +141,7 @@ func (s step) run(ctx context.Context) (err error) {
 			time.Sleep(s.S.span() / time.Duration(s.Times))
 		}
 	case "submit":
-		_, err = actTask.Submit(ctx, job.Client(), steps{[]step{}}, corndogs.Queue(s.Queue))
+		_, err = actTask.Submit(ctx, job.Client(), steps{[]step{}}, corndogs.Queue(s.Queue), corndogs.Unique(s.UniqueKey))
 	case "next":
 		options := []corndogs.Option{corndogs.Queue(s.Queue)}
 		for number := range s.Times {

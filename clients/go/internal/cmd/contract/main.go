@@ -53,6 +53,10 @@ type request struct {
 	MaxAbandoned     *int    `json:"max_abandoned"`
 	DefaultTimeLimit seconds `json:"default_time_limit_s"`
 
+	UniqueMode    string  `json:"unique_mode"`
+	SharesKey     bool    `json:"shares_key"`
+	ResultTimeout seconds `json:"result_timeout_s"`
+
 	Prompt                        int64
 	Error, Topic, Signal          string
 	Prefix, Force, Replay, Cancel bool
@@ -212,7 +216,9 @@ func runInPlace(ctx context.Context, asked request) (object, error) {
 	}
 	client := corndogs.OpenInPlace(func(worker *corndogs.Worker) {
 		actTask.Handle(worker, act)
-		corndogs.NewFunc[steps, any]("cancelable", corndogs.HandlesCancel()).Handle(worker, act)
+		for name, rule := range cancelRules {
+			corndogs.NewFunc[steps, any](name, rule).Handle(worker, act)
+		}
 	}, settings...)
 	options := []corndogs.Option{corndogs.MaxAttempts(1)}
 	for _, input := range asked.Inputs {
@@ -264,17 +270,37 @@ func submit[A, R any](client *corndogs.Client, task *corndogs.Func[A, R], asked 
 	if err := decoder.Decode(&arguments); err != nil {
 		return "", fmt.Errorf("%w: %w", corndogs.ErrArguments, err)
 	}
-	options := []corndogs.Option{corndogs.Queue(asked.Queue), corndogs.UUID(asked.UUID), corndogs.Priority(asked.Priority)}
-	if asked.ExpiresIn > 0 {
-		options = append(options, corndogs.ExpiresIn(asked.ExpiresIn.span()))
-	}
-	if asked.Backoff > 0 {
-		options = append(options, corndogs.Backoff{Initial: asked.Backoff.span()})
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(asked.Timeout.span(), time.Hour))
 	defer cancel()
-	submitted, err := task.Submit(ctx, client, arguments, options...)
+	submitted, err := task.Submit(ctx, client, arguments, asked.options()...)
+	if err == nil && asked.ResultTimeout > 0 {
+		ctx, cancel := context.WithTimeout(ctx, asked.ResultTimeout.span())
+		defer cancel()
+		_, err = submitted.Result(ctx)
+	}
 	return submitted.UUID, err
+}
+
+func (r request) options() []corndogs.Option {
+	options := []corndogs.Option{corndogs.Queue(r.Queue), corndogs.UUID(r.UUID), corndogs.Priority(r.Priority)}
+	if r.ExpiresIn > 0 {
+		options = append(options, corndogs.ExpiresIn(r.ExpiresIn.span()))
+	}
+	if r.Backoff > 0 {
+		options = append(options, corndogs.Backoff{Initial: r.Backoff.span()})
+	}
+	switch r.UniqueMode {
+	case "replace":
+		options = append(options, corndogs.Replace(r.UniqueKey))
+	case "debounce":
+		options = append(options, corndogs.Debounce(r.UniqueKey, 0))
+	default:
+		options = append(options, corndogs.Unique(r.UniqueKey))
+	}
+	if r.SharesKey {
+		options = append(options, corndogs.SharesKey())
+	}
+	return options
 }
 
 func work(client *corndogs.Client, asked request) {
@@ -294,8 +320,10 @@ func work(client *corndogs.Client, asked request) {
 		bulkTask.HandleBatch(worker, corndogs.Batch{Size: asked.BatchSize, Linger: asked.Linger.span()}, bulk)
 	}
 	limit, attempts := corndogs.TimeLimit(asked.TimeLimit.span()), corndogs.MaxAttempts(asked.MaxAttempts)
-	if slices.Contains(asked.Functions, "cancelable") {
-		corndogs.NewFunc[steps, any]("cancelable", limit, attempts, corndogs.HandlesCancel()).Handle(worker, act)
+	for name, rule := range cancelRules {
+		if slices.Contains(asked.Functions, name) {
+			corndogs.NewFunc[steps, any](name, limit, attempts, rule).Handle(worker, act)
+		}
 	}
 	if asked.Functions == nil || slices.Contains(asked.Functions, "act") {
 		corndogs.NewFunc[steps, any]("act", limit, attempts).Handle(worker, act)
