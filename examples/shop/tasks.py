@@ -8,7 +8,7 @@ from corndogs_client import App, RetryBackoff, Submit, current_job
 app = App("shop")
 
 
-@app.task(queue="mail", max_attempts=5, backoff=RetryBackoff(timedelta(seconds=1)), unique="order-{order}")
+@app.task(queue="mail", max_attempts=5, backoff=RetryBackoff(timedelta(seconds=1)), unique="mail-{order}")
 def send_mail(order: int) -> None:
     """Up to five attempts with exponential backoff; unique per order."""
     print("a mail about order", order)

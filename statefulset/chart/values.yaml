@@ -53,6 +53,8 @@ access:
 notifications:
   # An existing secret whose key `url` is the webhook's URL.
   secretName: ""
+  # slack, teams, google-chat, discord or ntfy. Empty means slack, which also suits your own endpoint.
+  format: ""
   # Whether messages are signed with that secret's key `signing-key`.
   signed: false
   # The address at which people reach the dashboard, for the links in messages.

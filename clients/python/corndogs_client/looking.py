@@ -51,6 +51,8 @@ class QueueSettings:
     """How long dead tasks are kept before they are purged."""
     due_order: bool = False
     """Whether retries and scheduled tasks join the queue when they become due."""
+    acceptable_wait: timedelta | None = None
+    """How long tasks may wait before a notification is sent; negative if any wait is acceptable."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

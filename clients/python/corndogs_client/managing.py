@@ -76,6 +76,7 @@ class Queues:
         order_by: str | Sequence[str] | None = None,
         dead_stops_order: bool | None = None,
         due_order: bool | None = None,
+        acceptable_wait: timedelta | None = None,
         pause_for: timedelta | None = None,
         pause_reason: str | None = None,
     ) -> QueueSettings:
@@ -91,6 +92,7 @@ class Queues:
 
         Finished tasks keep their payloads for `payload_retention`. A negative one overrides the server's default with none.
         Dead tasks are purged after `dead_retention`. Submits and messages beyond `max_bytes` raise ResourceExhausted.
+        A task that waits for longer than `acceptable_wait` causes a notification; a negative one turns that off.
         """
         request = queue_settings.request(
             queue,
@@ -115,6 +117,7 @@ class Queues:
             order_by=order_by,
             dead_stops_order=dead_stops_order,
             due_order=due_order,
+            acceptable_wait=acceptable_wait,
             pause_for=pause_for,
             pause_reason=pause_reason,
         )

@@ -18,6 +18,8 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 _NEVER = timedelta(days=36_500)
+# The server reports no incident if a task with this metadata key expires.
+_QUESTION = "corndogs.question"
 _YES = {"yes": True, "y": True, "true": True, "1": True, "no": False, "n": False, "false": False, "0": False}
 
 
@@ -49,7 +51,7 @@ class Question(Generic[P, R]):
             self.queue,
             self(*args, **kwargs).encode(),
             codec=RAW,
-            metadata={FUNCTION: self.name},
+            metadata={FUNCTION: self.name, _QUESTION: "true"},
             keep_result=True,
             # Delay the task: people can still answer it early, whereas a claimable task would suggest that workers are
             # missing.

@@ -154,6 +154,17 @@ impl QueueChange {
         self.request.due_order = Some(is_enabled);
         self
     }
+
+    /// How long tasks may wait before a notification is sent. Zero selects the server's default, and `None` accepts any
+    /// wait. Requires cluster version 8.
+    pub fn acceptable_wait(mut self, wait: Option<Duration>) -> Self {
+        self.request.acceptable_wait = Some(match wait {
+            Some(Duration::ZERO) => 0,
+            Some(wait) => to_s(wait),
+            None => -1,
+        });
+        self
+    }
 }
 
 /// Returns a setting that an older server ignored. If that went unnoticed, tasks would run unordered, or a pause would
@@ -181,6 +192,10 @@ fn ignored_setting(asked: &SetQueueRequest, settings: &QueueSettings) -> Option<
             asked.dead_retention() > settings.dead_retention,
         ),
         ("due_order", asked.due_order() && !settings.due_order),
+        (
+            "acceptable_wait",
+            asked.acceptable_wait() != 0 && settings.acceptable_wait == 0,
+        ),
         ("order_by", has_order && settings.order_by.is_empty()),
         (
             "pause_for",

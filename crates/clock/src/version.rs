@@ -139,6 +139,8 @@ gates! {
     8 STRICT_CANCEL "A handler can have every new operation receive its cancellation, and caught failures keep their error's state."
     8 FUNCTION_KEYS "A task that holds a unique key neither gets another function's payload nor becomes its child."
     8 DEFAULT_RETRY_CAPS "A backoff without a cap gets the default one, if the task has a client library's default attempts."
+    8 ACCEPTABLE_WAITS "A queue's settings include the wait that causes a notification."
+    8 FAIR_SIGNAL_RECORDS "The audit log drops the most common signals first, and no signal evicts an operation."
 }
 
 /// Enables the test version in debug builds.

@@ -29,6 +29,8 @@ const IDLE_CLOSE_WINDOW: Duration = Duration::from_secs(1);
 pub struct EndpointSettings {
     /// Where requests are sent.
     pub url: EndpointUrl,
+    /// Whether `HTTPS_PROXY` and `NO_PROXY` apply.
+    pub uses_proxy: bool,
     /// Additional headers, which replace the defaults of the same name.
     pub headers: Vec<Header>,
     /// A file with further headers.
@@ -77,7 +79,7 @@ impl Endpoint {
             keys: load("--secret-file", settings.secret_file, SigningKeys::parse)?,
             timeout: settings.timeout,
             retry_on: settings.retry_on,
-            pool: Pool::new(settings.url.absolute.clone())?,
+            pool: Pool::new(settings.url.absolute.clone(), settings.uses_proxy)?,
             url: settings.url,
         })
     }

@@ -13,6 +13,8 @@ use hyper::Uri;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder, MaybeHttpsStream};
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::proxy::matcher::Matcher;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -44,6 +46,7 @@ impl Drop for Connection {
 enum Connector {
     Plain(HttpConnector),
     Tls(HttpsConnector<HttpConnector>),
+    Proxied(HttpsConnector<Tunnel<HttpConnector>>),
 }
 
 /// Holds at most as many connections as there were concurrent requests.
@@ -54,7 +57,7 @@ pub struct Pool {
 }
 
 impl Pool {
-    pub fn new(url: Uri) -> Result<Self, String> {
+    pub fn new(url: Uri, uses_proxy: bool) -> Result<Self, String> {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -67,7 +70,15 @@ impl Pool {
                 .map_err(|error| {
                     format!("cannot load CA certificates: {error}; set SSL_CERT_FILE to a PEM file")
                 })?;
-            Connector::Tls(builder.https_only().enable_http1().wrap_connector(tcp))
+            let builder = builder.https_only().enable_http1();
+            match uses_proxy
+                .then(|| tunnel(&url, &tcp))
+                .transpose()?
+                .flatten()
+            {
+                Some(tunnel) => Connector::Proxied(builder.wrap_connector(tunnel)),
+                None => Connector::Tls(builder.wrap_connector(tcp)),
+            }
         } else {
             Connector::Plain(tcp)
         };
@@ -92,6 +103,7 @@ impl Pool {
         let stream = match &self.connector {
             Connector::Plain(tcp) => MaybeHttpsStream::Http(tcp.clone().call(url).await?),
             Connector::Tls(tls) => tls.clone().call(url).await?,
+            Connector::Proxied(tls) => tls.clone().call(url).await?,
         };
         let (sender, driver) = http1::handshake(stream).await?;
         Ok(Connection {
@@ -118,4 +130,33 @@ impl Pool {
     pub fn keep(&self, connection: Connection) {
         self.idle.lock().push(connection);
     }
+}
+
+/// The tunnel through the proxy that the environment specifies for an https URL, if there is one.
+fn tunnel(url: &Uri, tcp: &HttpConnector) -> Result<Option<Tunnel<HttpConnector>>, String> {
+    let variable = |name: &str| {
+        let values = [name.to_owned(), name.to_lowercase()]
+            .map(|name| std::env::var(name).unwrap_or_default());
+        values
+            .into_iter()
+            .find(|value| !value.is_empty())
+            .unwrap_or_default()
+    };
+    let matcher = Matcher::builder()
+        .https(variable("HTTPS_PROXY"))
+        .no(variable("NO_PROXY"));
+    let Some(proxy) = matcher.build().intercept(url) else {
+        return Ok(None);
+    };
+    if proxy.uri().scheme_str() != Some("http") {
+        return Err(
+            "HTTPS_PROXY must be an http:// URL; the connection through it still uses TLS"
+                .to_owned(),
+        );
+    }
+    let tunnel = Tunnel::new(proxy.uri().clone(), tcp.clone());
+    Ok(Some(match proxy.basic_auth() {
+        Some(credentials) => tunnel.with_auth(credentials.clone()),
+        None => tunnel,
+    }))
 }

@@ -6,5 +6,6 @@ pub mod endpoint;
 mod failover;
 pub mod tls;
 pub mod token;
+pub mod unknown_function;
 pub mod unknown_queue;
 pub mod watch;

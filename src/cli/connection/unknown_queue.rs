@@ -70,6 +70,17 @@ pub async fn unused_queue_warning(client: &ClientFlags, queue: &str) -> Option<S
     ))
 }
 
+/// Warns if tasks are about to move to a queue that has never had one.
+pub async fn warn_if_unused(client: &ClientFlags, queue: &str) {
+    if !queue.is_empty() && !has_had_tasks(client, queue).await.unwrap_or(true) {
+        let meant = suggest_queues(client, queue).await;
+        corndogs_console::notice::print_note(&format!(
+            "warning: queue {} has had no tasks yet{meant}",
+            escape_name(queue)
+        ));
+    }
+}
+
 /// Whether tasks of the queue, or of any queue if it is empty, have recently had this state.
 pub async fn has_had_state(
     client: &ClientFlags,

@@ -65,6 +65,10 @@
 {{- if (.Values.notifications).secretName }}
 - name: CORNDOGS_NOTIFY_URL_FILE
   value: /notifications/url
+{{- with .Values.notifications.format }}
+- name: CORNDOGS_NOTIFY_FORMAT
+  value: {{ quote . }}
+{{- end }}
 {{- if .Values.notifications.signed }}
 - name: CORNDOGS_NOTIFY_SECRET_FILE
   value: /notifications/signing-key

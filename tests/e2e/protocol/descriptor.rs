@@ -376,6 +376,9 @@ BeginStepResponse: warnings 2 repeated string
 GetTaskResponse: retries 17
 GetQueueResponse: retries 10
 SetQueueResponse: retries 2
+QueueSettings: acceptable_wait 26 int64
+SetQueueRequest: acceptable_wait 26 optional int64
+Incident: is_minor 13 bool
 CancelTasksRequest: skip_notices 3 bool
 CancelTasksResponse: dropped_notices 4 int64
 GetNextTaskRequest: strict_order 11 bool

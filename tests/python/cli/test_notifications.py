@@ -1,6 +1,7 @@
 """Stored incidents, and their messages to a webhook."""
 
 import base64
+import contextlib
 import hashlib
 import hmac
 import json
@@ -41,12 +42,22 @@ class Webhook(ThreadingHTTPServer):
         return [f"{one['kind']} {one['event']}" for body in bodies for one in body["incidents"]]
 
 
+@contextlib.contextmanager
+def serve_webhook(tls=None):
+    with Webhook() as server:
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        try:
+            yield server
+        finally:
+            server.shutdown()
+
+
 @pytest.fixture
 def webhook():
-    with Webhook() as server:
-        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+    with serve_webhook() as server:
         yield server
-        server.shutdown()
 
 
 def advance_until(clock, holds):

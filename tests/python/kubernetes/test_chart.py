@@ -355,12 +355,13 @@ def test_tls_files_are_where_the_options_say():
 
 
 def test_webhook_comes_from_a_mounted_secret():
-    docs = documents({"notifications": {"secretName": "slack", "signed": True, "dashboardUrl": "https://jobs"}})
+    docs = documents({"notifications": {"secretName": "slack", "format": "teams", "signed": True, "dashboardUrl": "https://jobs"}})
     variables = environment_of(docs)
     [volume] = [one for one in stateful_set(docs)["spec"]["template"]["spec"]["volumes"] if one.get("secret", {}).get("secretName") == "slack"]
     [path] = [one["mountPath"] for one in container(docs)["volumeMounts"] if one["name"] == volume["name"]]
     names = ["CORNDOGS_NOTIFY_URL_FILE", "CORNDOGS_NOTIFY_SECRET_FILE", "CORNDOGS_DASHBOARD_URL"]
     assert [variables[name] for name in names] == [f"{path}/url", f"{path}/signing-key", "https://jobs"]
+    assert variables["CORNDOGS_NOTIFY_FORMAT"] == "teams"
 
 
 def test_backups_reach_the_admin_port_and_are_no_nodes():

@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Incident(_message.Message):
-    __slots__ = ("kind", "text", "since", "until", "tasks", "dead", "queues", "causes", "cause_count", "subject", "done_at", "id")
+    __slots__ = ("kind", "text", "since", "until", "tasks", "dead", "queues", "causes", "cause_count", "subject", "done_at", "id", "is_minor")
     KIND_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     SINCE_FIELD_NUMBER: _ClassVar[int]
@@ -20,6 +20,7 @@ class Incident(_message.Message):
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     DONE_AT_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
+    IS_MINOR_FIELD_NUMBER: _ClassVar[int]
     kind: str
     text: str
     since: int
@@ -32,7 +33,8 @@ class Incident(_message.Message):
     subject: str
     done_at: int
     id: str
-    def __init__(self, kind: _Optional[str] = ..., text: _Optional[str] = ..., since: _Optional[int] = ..., until: _Optional[int] = ..., tasks: _Optional[int] = ..., dead: _Optional[int] = ..., queues: _Optional[_Iterable[str]] = ..., causes: _Optional[_Iterable[_Union[Cause, _Mapping]]] = ..., cause_count: _Optional[int] = ..., subject: _Optional[str] = ..., done_at: _Optional[int] = ..., id: _Optional[str] = ...) -> None: ...
+    is_minor: bool
+    def __init__(self, kind: _Optional[str] = ..., text: _Optional[str] = ..., since: _Optional[int] = ..., until: _Optional[int] = ..., tasks: _Optional[int] = ..., dead: _Optional[int] = ..., queues: _Optional[_Iterable[str]] = ..., causes: _Optional[_Iterable[_Union[Cause, _Mapping]]] = ..., cause_count: _Optional[int] = ..., subject: _Optional[str] = ..., done_at: _Optional[int] = ..., id: _Optional[str] = ..., is_minor: bool = ...) -> None: ...
 
 class Cause(_message.Message):
     __slots__ = ("cause", "dead", "retried", "queues", "first_time", "last_time", "last_error", "last_uuid", "values", "failures")

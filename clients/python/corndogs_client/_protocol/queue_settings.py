@@ -10,7 +10,14 @@ from .._status import Code
 from ..model import RateLimit, RetryBackoff
 from . import scalars
 
-_DURATIONS = ("default_timeout", "default_claim_timeout", "retention", "payload_retention", "dead_retention")
+_DURATIONS = (
+    "default_timeout",
+    "default_claim_timeout",
+    "retention",
+    "payload_retention",
+    "dead_retention",
+    "acceptable_wait",
+)
 
 
 class QueueOptions(TypedDict, total=False):
@@ -37,6 +44,7 @@ class QueueOptions(TypedDict, total=False):
     order_by: str | Sequence[str]
     dead_stops_order: bool
     due_order: bool
+    acceptable_wait: timedelta
     pause_for: timedelta
     pause_reason: str
 
@@ -87,6 +95,7 @@ def check_known(request: queues_pb2.SetQueueRequest, settings: queues_pb2.QueueS
     end.
     """
     dropped = {
+        "acceptable_wait": request.acceptable_wait and not settings.acceptable_wait,
         "dead_retention": request.dead_retention and not settings.dead_retention,
         "due_order": request.due_order and not settings.due_order,
         "fair": request.fair and not settings.fair,

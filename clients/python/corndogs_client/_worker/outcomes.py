@@ -149,6 +149,9 @@ class Failure:
         cause = why.__cause__ if isinstance(why, Retry | Dead | Rejected) else why
         if cause is not None:
             self._request.error_details.CopyFrom(error_details.of(_trim_traceback(cause)))
+        elif isinstance(why, Retry):
+            # Tells the server that nothing is wrong, so that polling causes no notification.
+            self._request.error_details.error_type = "Retry"
 
     def of(self, held: HeldTask) -> pb.WorkAct:
         """Builds the operation that fails a task."""

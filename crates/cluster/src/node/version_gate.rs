@@ -13,7 +13,12 @@ use corndogs_clock::version;
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 21] = [
+const REQUIREMENTS: [Requirement; 22] = [
+    (
+        |kind| matches!(kind, Kind::SetQueue(set) if set.acceptable_wait_s() != 0),
+        version::ACCEPTABLE_WAITS,
+        "acceptable_wait requires cluster version 8; finish the upgrade of all nodes and retry",
+    ),
     (
         uses_strict_cancel,
         version::STRICT_CANCEL,

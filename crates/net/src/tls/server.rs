@@ -45,6 +45,7 @@ struct LoadedConfig {
     shown: Option<LocalCertificate>,
     /// The earliest expiry of any certificate in the chain, in seconds since 1970.
     ends_s: Option<u64>,
+    renewal_overdue_s: Option<u64>,
 }
 
 impl ServerTls {
@@ -74,6 +75,7 @@ impl ServerTls {
                 )?),
                 accepts,
                 ends_s: x509::chain_expiry_s(&certificates),
+                renewal_overdue_s: x509::renewal_overdue_s(&certificates),
                 shown: LocalCertificate::from_chain(&cert, certificates),
             })
         };
@@ -112,6 +114,7 @@ impl ServerTls {
                 accepts: Some(accepts),
                 shown: None,
                 ends_s: None,
+                renewal_overdue_s: None,
             })
         })?;
         Ok(Self { loaded })
@@ -167,6 +170,14 @@ impl ServerTls {
     /// connects.
     pub async fn certificate_expiry_s(&self) -> Option<u64> {
         self.loaded.current().await.ends_s
+    }
+
+    /// Like [`Self::certificate_expiry_s`], if the certificate should have been renewed by this time.
+    pub async fn imminent_expiry_s(&self, now_s: u64) -> Option<u64> {
+        let loaded = self.loaded.current().await;
+        loaded
+            .ends_s
+            .filter(|_| loaded.renewal_overdue_s <= Some(now_s))
     }
 
     /// Each file, and whether its most recent reload failed. Changed files are reloaded first.

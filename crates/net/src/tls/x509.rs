@@ -49,6 +49,22 @@ pub(super) fn chain_expiry_s(chain: &[CertificateDer]) -> Option<u64> {
     chain.iter().filter_map(expiry_s).min()
 }
 
+/// When the renewal of one of these certificates is overdue: two weeks before its expiry, or in the last fifth of a shorter
+/// lifetime, in which automatic renewals have already happened.
+pub(super) fn renewal_overdue_s(chain: &[CertificateDer]) -> Option<u64> {
+    let overdue = chain.iter().filter_map(|certificate| {
+        let (end_s, start_s) = (
+            expiry_s(certificate)?,
+            match verify_at(certificate, Duration::ZERO) {
+                Err(Error::CertNotValidYet { not_before, .. }) => not_before.as_secs(),
+                _ => 0,
+            },
+        );
+        Some(end_s - (end_s.saturating_sub(start_s) / 5).min(14 * 86_400))
+    });
+    overdue.min()
+}
+
 /// webpki exposes the expiry only in the error for an expired certificate, so this verifies at a time when all have
 /// expired.
 fn expiry_s(certificate: &CertificateDer) -> Option<u64> {

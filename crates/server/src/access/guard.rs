@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::caller_limits::{UsageKey, UsageRegistry};
@@ -25,6 +26,8 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 pub struct AccessGuard {
     rules: watch::Receiver<Arc<AccessRules>>,
     accounts: Arc<UsageRegistry>,
+    /// Each file, and whether its last reload failed.
+    failures: Arc<Mutex<BTreeMap<PathBuf, bool>>>,
 }
 
 impl AccessGuard {
@@ -68,14 +71,23 @@ impl AccessGuard {
         let file = Reloadable::load_with_includes("access rules", vec![named], make)?;
         record_reload_failures(&file, &mut BTreeMap::new());
         let (tell, rules) = watch::channel(file.cached());
-        background::spawn(watch_rules(file, tell));
-        Ok(Self::from_receiver(rules))
+        let guard = Self::from_receiver(rules);
+        background::spawn(watch_rules(file, tell, guard.failures.clone()));
+        Ok(guard)
+    }
+
+    /// The files whose latest contents are invalid.
+    pub fn invalid_files(&self) -> Vec<PathBuf> {
+        let failures = self.failures.lock();
+        let invalid = failures.iter().filter(|(_, has_failed)| **has_failed);
+        invalid.map(|(path, _)| path.clone()).collect()
     }
 
     fn from_receiver(rules: watch::Receiver<Arc<AccessRules>>) -> Self {
         Self {
             rules,
             accounts: Arc::default(),
+            failures: Arc::default(),
         }
     }
 
@@ -128,16 +140,19 @@ impl AccessGuard {
 
 /// Publishes changed rules until all receivers are dropped. A change of an issuer's keys counts as a change of the
 /// rules.
-async fn watch_rules(file: Arc<Reloadable<AccessRules>>, tell: watch::Sender<Arc<AccessRules>>) {
+async fn watch_rules(
+    file: Arc<Reloadable<AccessRules>>,
+    tell: watch::Sender<Arc<AccessRules>>,
+    failures: Arc<Mutex<BTreeMap<PathBuf, bool>>>,
+) {
     let keys = async |rules: &AccessRules| {
         let all = rules.issuers.iter().map(|issuer| issuer.keys.current());
         futures::future::join_all(all).await
     };
     let mut read = file.cached();
     let mut read_keys = keys(&read).await;
-    let mut failures = BTreeMap::new();
     while !tell.is_closed() {
-        record_reload_failures(&file, &mut failures);
+        record_reload_failures(&file, &mut failures.lock());
         tokio::time::sleep(RELOAD_INTERVAL).await;
         let newest = file.current().await;
         let newest_keys = keys(&newest).await;

@@ -32,7 +32,7 @@ use settings::ConfigBuilder;
 pub use settings::{ClusterConfig, Config, LogFormat};
 use sources::{Sources, host_name, parse_config_file, read_env_vars};
 use value::QuotedValue;
-pub use webhook_url::{NotifyConfig, WebhookUrl};
+pub use webhook_url::{MessageFormat, NotifyConfig, WebhookUrl};
 
 use crate::reload::read_text;
 

@@ -24,7 +24,11 @@ impl ConfigBuilder {
             }
             (None, None) => return Ok(None),
         };
-        Ok(Some(NotifyConfig { url, secret_file }))
+        Ok(Some(NotifyConfig {
+            url,
+            secret_file,
+            format: self.notify_format,
+        }))
     }
 }
 

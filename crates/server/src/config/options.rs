@@ -11,7 +11,7 @@ use super::value::{
     is_keyword, parse_bool, parse_duration, parse_duration_or_keyword, parse_log_level,
     parse_members, parse_name, parse_positive, parse_seconds, parse_size, parse_socket_addr,
 };
-use super::webhook_url::{WebhookUrl, check_secret_path, parse_dashboard_url};
+use super::webhook_url::{MessageFormat, WebhookUrl, check_secret_path, parse_dashboard_url};
 use crate::node::history::SizeLimit;
 
 /// An option of `corndogs run`: the flag `--name`, the environment variable `CORNDOGS_NAME`, and the TOML key `name`.
@@ -66,6 +66,8 @@ options! {
     "notify-url", "WEBHOOK_URL", "", "Webhook that receives a message when an incident opens or resolves, such as an incoming webhook of Slack. It is never logged", |d, t| WebhookUrl::parse(t).map(|_| d.notify_url = Some(t.to_owned()));
     "notify-url-file", "FILE", "", "File with the value of --notify-url, which keeps it out of the process list; read for each message", |_, t| check_secret_path(t);
     "notify-secret-file", "FILE", "", "File with the key that signs notifications (Standard Webhooks); read for each message", |_, t| check_secret_path(t);
+    "notify-format", "FORMAT", "slack", "Format of the notifications: slack, which also suits Mattermost and your own endpoint, teams, google-chat, discord or ntfy", |d, t| MessageFormat::parse(t).map(|v| d.notify_format = v);
+    "acceptable-wait", "DURATION|off", "15m", "How long tasks may wait before a notification is sent, unless their queue has its own setting. Intended waits, such as for a rate limit, don't count", |d, t| parse_duration_or_keyword(t, "off").map(|v| d.config.acceptable_wait = v);
     "dashboard-url", "URL", "", "Address at which people reach the dashboard, for the links in notifications; the default is derived from --http-listen", |d, t| parse_dashboard_url(t).map(|v| d.config.dashboard_url = Some(v));
     "logs-url", "URL", "", "URL template for the dashboard's link from a task to its logs, with placeholders such as `{uuid}`, `{from}` and `{to}`", |d, t| parse_url_template(t).map(|v| d.config.logs_url = Some(v));
     "traces-url", "URL", "", "URL template for the dashboard's link from a task to its trace, with placeholders such as `{trace_id}`", |d, t| parse_url_template(t).map(|v| d.config.traces_url = Some(v));

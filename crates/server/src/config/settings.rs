@@ -9,7 +9,7 @@ use tracing::level_filters::LevelFilter;
 
 use super::node_id::NodeId;
 use super::origin::{ConfigError, Origin, OverriddenValue, Setting};
-use super::webhook_url::NotifyConfig;
+use super::webhook_url::{MessageFormat, NotifyConfig};
 use crate::node::history::SizeLimit;
 use crate::reload::NamedFile;
 use crate::tls::{PeerFiles, ServerFiles};
@@ -63,6 +63,8 @@ pub struct Config {
     pub timeout_sweep: Option<Duration>,
     /// How long archived tasks are retained; `None` means indefinitely.
     pub archive_retention: Option<Duration>,
+    /// The default wait that causes a notification; `None` if there is none.
+    pub acceptable_wait: Option<Duration>,
     /// How long archived tasks keep their payloads; `None` means that they keep none.
     pub payload_retention: Option<Duration>,
     /// The size limit of the archive.
@@ -159,6 +161,7 @@ impl Default for Config {
             timeout_sweep: Some(Duration::from_secs(1)),
             payload_retention: None,
             archive_retention: Some(Duration::from_secs(7 * 24 * 3600)),
+            acceptable_wait: Some(Duration::from_secs(15 * 60)),
             max_archive: SizeLimit::Auto,
             scrub_every: Some(Duration::from_secs(24 * 3600)),
             accepts_data_loss: false,
@@ -214,4 +217,5 @@ pub struct ConfigBuilder {
     pub members: Option<BTreeMap<u64, String>>,
     pub insecure_peers: bool,
     pub notify_url: Option<String>,
+    pub notify_format: MessageFormat,
 }

@@ -13,6 +13,33 @@ pub struct NotifyConfig {
     pub url: WebhookUrl,
     /// The file with the signing keys.
     pub secret_file: Option<NamedFile>,
+    /// What the webhook expects.
+    pub format: MessageFormat,
+}
+
+/// The service for which a message is written.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum MessageFormat {
+    #[default]
+    Slack,
+    Teams,
+    GoogleChat,
+    Discord,
+    Ntfy,
+}
+
+impl MessageFormat {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        Ok(match &*text.trim().to_lowercase() {
+            "slack" => Self::Slack,
+            "teams" => Self::Teams,
+            "google-chat" => Self::GoogleChat,
+            "discord" => Self::Discord,
+            "ntfy" => Self::Ntfy,
+            _ => return Err("must be slack, teams, google-chat, discord or ntfy".to_owned()),
+        })
+    }
 }
 
 impl NotifyConfig {

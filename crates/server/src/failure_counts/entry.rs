@@ -10,6 +10,9 @@ use crate::store::rows::{Name, SharedExtras};
 
 /// The maximum number of errors with a cached cause. Tasks that fail together usually have the same error.
 const MAX_CACHED_ERRORS: usize = 4096;
+/// A task keeps failing once this many attempts have failed, over at least this time.
+const PERSISTENT_FAILURES: i64 = 3;
+const PERSISTENT_NS: i64 = 60_000_000_000;
 
 /// A cache of the causes of recent errors.
 #[derive(Default)]
@@ -51,8 +54,10 @@ pub struct FailureEntry {
     /// When the last attempt failed, in nanoseconds since 1970. For a dead task without a failed attempt, the time of
     /// its last update.
     pub failed_ns: i64,
-    /// The same for its first failed attempt.
-    pub first_failed_ns: i64,
+    /// Whether it is retried because its handler asked for that, without an error.
+    pub is_requested: bool,
+    /// Whether its retries have kept failing.
+    pub is_persistent: bool,
     /// The worker of the last failed attempt.
     pub worker: Name,
     /// The number of its most recent attempts that all ended with an expired lease.
@@ -71,6 +76,23 @@ impl FailureEntry {
             .expired_leases()
             .fold((0, 0), |(count, _), one| (count + 1, one.at_ns));
         let failure = task.last_failure();
+        let failed_ns = failure.map_or(task.update_time_ns, |failure| failure.at_ns);
+        let first_ns = task.first_failure().map_or(failed_ns, |first| first.at_ns);
+        let failures = task.extras.failures;
+        // Immediate retries overflow a task's history.
+        let has_failed_for_long = failures >= PERSISTENT_FAILURES
+            && failed_ns - first_ns >= PERSISTENT_NS
+            || failures >= 3 * PERSISTENT_FAILURES;
+        let is_requested = !task.is_dead
+            && match &task.extras.error_details {
+                Some(details) => {
+                    matches!(
+                        &*details.error_type,
+                        "Retry" | "RetryAfter" | "celery.exceptions.Retry"
+                    )
+                }
+                None => *task.extras.last_error == *"the handler requested a retry",
+            };
         let requeues = task
             .requeues()
             .map(|(operator, at_ns)| (at_ns, operator.clone()));
@@ -78,10 +100,9 @@ impl FailureEntry {
             cause: is_counted.then(|| causes.cause_of(&task.extras)),
             expired_leases,
             first_expiry_ns,
-            failed_ns: failure.map_or(task.update_time_ns, |failure| failure.at_ns),
-            first_failed_ns: task
-                .first_failure()
-                .map_or(task.update_time_ns, |first| first.at_ns),
+            failed_ns,
+            is_requested,
+            is_persistent: !task.is_dead && !is_requested && has_failed_for_long,
             worker: failure.map_or_else(Name::default, |failure| failure.worker.clone()),
             requeued: requeues.collect(),
             is_part: task.is_dead && task.extras.joins > 0,

@@ -99,7 +99,7 @@ fn metadata_pairs(task: &FailureEntry) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// The metadata that can identify whom a failure affects.
-pub fn labels(extras: &Extras) -> impl Iterator<Item = (&str, &str)> {
+fn labels(extras: &Extras) -> impl Iterator<Item = (&str, &str)> {
     const IGNORED: [&str; 5] = [
         context::TRACEPARENT,
         context::TRACESTATE,

@@ -27,7 +27,7 @@ use crate::store::{StoreError, View};
 
 use entry::CauseCache;
 pub use entry::FailureEntry;
-pub use metadata_counts::{MetadataCounts, WORKER_KEY, labels};
+pub use metadata_counts::{MetadataCounts, WORKER_KEY};
 use orphaned_tasks::OrphanCache;
 pub use orphaned_tasks::OrphanedTask;
 pub use table::{CauseGroup, FailureTable, RequeuedCounts};

@@ -21,8 +21,6 @@ const MAX_REQUEUES: usize = 20_000;
 const MAX_DEAD_PARTS: usize = 1000;
 /// The maximum number of tasks tracked whose leases keep expiring.
 const MAX_POISON_TASKS: usize = 1000;
-/// The maximum number of recently failed tasks tracked.
-const MAX_RECENT_TASKS: usize = 2000;
 /// After this long without a failure, the next one begins a new series.
 const SERIES_GAP_NS: i64 = 240_000_000_000;
 /// How long a cause without tasks is retained after its last failure.
@@ -50,8 +48,6 @@ pub struct FailureTable {
     parts: BTreeSet<Uuid>,
     /// The tasks whose leases have expired repeatedly; only a subset if there are very many.
     pub poison: BTreeMap<Uuid, FailureEntry>,
-    /// The retrying and dead tasks that failed most recently, by the time of that failure.
-    pub recent: BTreeMap<(i64, Uuid), FailureEntry>,
     /// The failures that the statistics count twice.
     pub repeats: RepeatedFailures,
 }
@@ -63,6 +59,9 @@ pub struct CauseGroup {
     pub dead: u64,
     /// The number of tasks that are still being retried.
     pub retried: u64,
+    /// How many of those have asked for their retry, and how many others keep failing.
+    pub requested: u64,
+    pub persistent: u64,
     /// The time of the first failure, in nanoseconds since 1970.
     pub first_ns: i64,
     /// The time of the last failure, in nanoseconds since 1970.
@@ -155,11 +154,8 @@ impl FailureTable {
                 false => group.retried += 1,
             }
             group.values.add(task);
-            self.recent
-                .insert((task.failed_ns, task.uuid), task.clone());
-            if self.recent.len() > MAX_RECENT_TASKS {
-                self.recent.pop_first();
-            }
+            group.requested += u64::from(task.is_requested);
+            group.persistent += u64::from(task.is_persistent);
         }
     }
 
@@ -174,7 +170,6 @@ impl FailureTable {
             }
         }
         self.poison.remove(&task.uuid);
-        self.recent.remove(&(task.failed_ns, task.uuid));
         if task.is_part {
             self.parts.remove(&task.uuid);
         }
@@ -185,6 +180,8 @@ impl FailureTable {
                 false => group.retried = group.retried.saturating_sub(1),
             }
             group.values.remove(task);
+            group.requested = group.requested.saturating_sub(task.is_requested.into());
+            group.persistent = group.persistent.saturating_sub(task.is_persistent.into());
         }
     }
 

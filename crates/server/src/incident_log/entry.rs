@@ -3,7 +3,6 @@
 use std::ops::{Deref, DerefMut};
 
 use prost::Message;
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::proto::durable::{NoticeState, StoredIncident};
 use crate::proto::v1alpha1::Incident;
@@ -20,10 +19,18 @@ pub struct Entry {
     pub state: StoredIncident,
     /// If the incident is serious now, the minutes for which it must stay so before it is reported. Not stored.
     pub notify_after: Option<i64>,
-    /// Descriptions of the queues and causes with which tasks have died lately, newest first. Not stored.
-    pub recent_deaths: Vec<String>,
+    /// What it consists of now. A part that is new, or has grown tenfold, causes a further notification. Not stored.
+    pub parts: Vec<Part>,
     /// Whether the next few attempts could disprove the incident, so that it is not stored yet.
     pub is_tentative: bool,
+}
+
+/// The tasks of an incident that have one cause.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Part {
+    /// Follows the number in a sentence, as in `dead with “timeout” in mail`. Empty for all of the incident's tasks.
+    pub name: String,
+    pub tasks: u64,
 }
 
 impl Deref for Entry {
@@ -48,21 +55,25 @@ impl From<Incident> for Entry {
             &*incident.subject,
         );
         let (queue, subject, minutes) = match &*incident.kind {
-            "dead" | "lost" => ("", "", 0),
-            "schedule" | "stuck" => ("", subject, 0),
-            "failing" | "full" | "late" | "hung" | "poison" => (queue, "", 1),
-            "slower" => (queue, subject, 5),
-            "skipped" | "retention" | "node" => ("", subject, 5),
-            // A pause is deliberate, unless it has been forgotten.
-            "paused" | "paused_function" => (queue, "", 60),
-            _ => ("", subject, 1),
+            "dead" | "lost" | "backup" => ("", "", Some(0)),
+            "schedule" | "stuck" => ("", subject, Some(0)),
+            "failing" | "full" | "late" | "hung" | "poison" | "expired" | "paused"
+            | "paused_function" => (queue, "", Some(1)),
+            "skipped" | "retention" | "node" => ("", subject, Some(5)),
+            // If it matters, its queue becomes late.
+            "slower" => (queue, subject, None),
+            _ => ("", subject, Some(1)),
         };
         Self {
             state: StoredIncident {
                 key: format!("{}\n{queue}\n{subject}", incident.kind),
                 ..StoredIncident::default()
             },
-            notify_after: Some(minutes),
+            notify_after: minutes,
+            parts: vec![Part {
+                name: String::new(),
+                tasks: incident.tasks.unsigned_abs(),
+            }],
             incident,
             ..Self::default()
         }
@@ -85,11 +96,18 @@ impl Entry {
         matches!(self.state.notice(), NoticeState::Due | NoticeState::Opened)
     }
 
-    /// Whether a notification has named this one of the `recent_deaths`.
-    pub fn has_reported(&self, death: &str) -> bool {
-        self.state
-            .reported_causes
-            .contains(&xxh3_64(death.as_bytes()))
+    pub fn serious_if(mut self, is_serious: bool) -> Self {
+        self.notify_after = self.notify_after.filter(|_| is_serious);
+        self
+    }
+
+    /// Takes over the notifications of a backlog that this incident causes.
+    pub fn absorb(&mut self, backlog: Self) {
+        if backlog.notify_after.is_some() {
+            self.notify_after = self.notify_after.or(backlog.notify_after);
+            let (name, tasks) = ("waiting".to_owned(), backlog.tasks.unsigned_abs());
+            self.parts.push(Part { name, tasks });
+        }
     }
 
     /// Whether it concerns a node, which `subject` names. The queues' detectors know nothing about those.
@@ -97,7 +115,7 @@ impl Entry {
         matches!(&*self.kind, "disk" | "quorum" | "node")
     }
 
-    pub(super) fn decode(mut state: StoredIncident) -> Result<Self, StoreError> {
+    pub fn decode(mut state: StoredIncident) -> Result<Self, StoreError> {
         let incident = Incident::decode(std::mem::take(&mut state.incident))
             .map_err(|error| StoreError::corrupt("incident", error.to_string()))?;
         Ok(Self {
@@ -108,7 +126,7 @@ impl Entry {
     }
 
     /// Omits the details that describe only the present.
-    pub(super) fn encode(&self) -> StoredIncident {
+    pub fn encode(&self) -> StoredIncident {
         let (mut incident, mut state) = (self.incident.clone(), self.state.clone());
         incident.done_at = 0;
         for cause in &mut incident.causes {

@@ -25,6 +25,8 @@ const MAX_DISCOVERY_DELAY_NS: i64 = 30 * MINUTE_NS;
 pub struct IncidentLog {
     pub header: IncidentHeader,
     pub entries: Vec<Entry>,
+    /// Whether the observations cover the failures of all tasks, which a node scans after its start.
+    pub has_all_failures: bool,
     /// The incidents as they were read, by id.
     stored: BTreeMap<String, StoredIncident>,
 }
@@ -44,14 +46,19 @@ impl IncidentLog {
             ..Self::default()
         };
         for stored in all {
-            let entry = Entry::decode(stored.clone())?;
+            let mut entry = Entry::decode(stored.clone())?;
             log.stored.insert(entry.id.clone(), stored);
             // After a reset of the clock, an episode in the future would hide its queue's failures.
             let times = entry.state.episodes.iter().map(|one| one.until_ns);
             let is_future = times
                 .chain([entry.since, entry.until])
                 .any(|at_ns| at_ns > now_ns + 10 * MINUTE_NS);
-            if !is_future && (entry.is_open() || entry.until > now_ns - RETENTION_NS) {
+            if is_future && entry.awaits_notice() {
+                (entry.since, entry.until, entry.state.episodes) = (now_ns, now_ns, Vec::new());
+                log.entries.push(entry);
+            } else if !is_future
+                && (entry.is_open() || entry.awaits_notice() || entry.until > now_ns - RETENTION_NS)
+            {
                 log.entries.push(entry);
             }
         }
@@ -91,6 +98,12 @@ impl IncidentLog {
             {
                 continue;
             }
+            let is_due = new.notify_after.is_some_and(|minutes| {
+                minutes == 0 || new.since != 0 && now_ns - new.since >= minutes * MINUTE_NS
+            });
+            // These two need attention, but cause no message of their own.
+            new.is_minor =
+                !(is_due || new.awaits_notice() || matches!(&*new.kind, "dead" | "webhook"));
             self.entries.push(new);
         }
         for mut old in open {

@@ -1,59 +1,117 @@
-//! The body of a notification: JSON whose field `text` is a message for Slack.
+//! The body of a notification, in the format of a chat service.
 
 use bytes::Bytes;
 use corndogs_clock::durations;
 use serde_json::{Value, json};
 
 use super::notices::{Event, Notice};
+use crate::config::MessageFormat;
 use crate::proto::rfc3339;
 
-/// Slack splits a message of more than 4,000 characters.
-const MAX_TEXT_BYTES: usize = 3500;
 const MAX_SENTENCE_CHARS: usize = 500;
 const MAX_LINES: usize = 10;
 /// Web frameworks commonly reject bodies from 100 kB.
 const MAX_DETAIL_BYTES: usize = 90_000;
 const MAX_QUEUES: usize = 10;
 
+/// One line of a message. Only `sentence` contains users' text.
+struct Line {
+    title: String,
+    sentence: String,
+    url: String,
+}
+
 /// The message for one or more events. `dashboard` is a URL without a trailing slash.
-pub fn for_notices(notices: &[Notice], dashboard: &str) -> Bytes {
-    let lines = notices
-        .iter()
-        .take(MAX_LINES)
-        .map(|one| format_line(one, dashboard));
-    let mut lines = take_bytes(lines, MAX_TEXT_BYTES, String::len);
-    if let Some(others @ [_, ..]) = notices.get(lines.len()..) {
+pub fn for_notices(notices: &[Notice], format: MessageFormat, dashboard: &str) -> Bytes {
+    let rest = |others: &[Notice]| {
         let resolved = others
             .iter()
             .filter(|one| one.event == Event::Resolved)
             .count();
-        lines.push(format!(
-            "Further incidents: {} open, {resolved} resolved <{dashboard}/|Dashboard>",
-            others.len() - resolved
-        ));
+        Line::plain(
+            format!(
+                "Further incidents: {} open, {resolved} resolved",
+                others.len() - resolved
+            ),
+            dashboard,
+        )
+    };
+    // Discord rejects more than 2,000 characters. The others split, cut or attach a message from about 4,000 bytes.
+    let max_bytes = if format == MessageFormat::Discord {
+        1900
+    } else {
+        3800
+    };
+    let lines = notices
+        .iter()
+        .take(MAX_LINES)
+        .map(|one| Line::of(one, dashboard));
+    let room = max_bytes - rest(notices).render(format).len();
+    let mut lines = take_bytes(lines, room, |line| line.render(format).len() + 1);
+    if let Some(others @ [_, ..]) = notices.get(lines.len()..) {
+        lines.push(rest(others));
     }
     let details = notices.iter().map(|one| to_json(one, dashboard));
     let details = take_bytes(details, MAX_DETAIL_BYTES, |one| one.to_string().len());
     body(
+        format,
         "incidents",
-        &lines.join("\n"),
+        &lines,
         &details,
         notices.len() - details.len(),
     )
 }
 
-pub fn for_test(node_id: u64, dashboard: &str) -> Bytes {
-    body(
-        "test",
-        &format!("This is a test message from Corndogs node {node_id}. <{dashboard}/|Dashboard>"),
-        &[],
-        0,
-    )
+pub fn for_test(node_id: u64, format: MessageFormat, dashboard: &str) -> Bytes {
+    let line = Line::plain(
+        format!("This is a test message from Corndogs node {node_id}."),
+        dashboard,
+    );
+    body(format, "test", &[line], &[], 0)
 }
 
-fn body(kind: &str, text: &str, incidents: &[Value], omitted: usize) -> Bytes {
-    let body = json!({"kind": kind, "text": text, "unfurl_links": false, "incidents": incidents, "omitted": omitted});
+fn body(
+    format: MessageFormat,
+    kind: &str,
+    lines: &[Line],
+    incidents: &[Value],
+    omitted: usize,
+) -> Bytes {
+    let text: Vec<_> = lines.iter().map(|line| line.render(format)).collect();
+    let text = text.join("\n");
+    let body = match format {
+        MessageFormat::Slack => {
+            json!({"kind": kind, "text": text, "unfurl_links": false, "incidents": incidents, "omitted": omitted})
+        }
+        MessageFormat::GoogleChat => json!({"text": text}),
+        // The flag suppresses previews of links.
+        MessageFormat::Discord => {
+            json!({"content": text, "allowed_mentions": {"parse": []}, "flags": 4})
+        }
+        MessageFormat::Ntfy => return text.into(),
+        MessageFormat::Teams => adaptive_card(lines),
+    };
     body.to_string().into()
+}
+
+/// Unlike a text block, a text run has no Markdown.
+fn adaptive_card(lines: &[Line]) -> Value {
+    let blocks = lines.iter().map(|line| {
+        let runs = json!([
+            {"type": "TextRun", "text": format!("{} ", line.title), "weight": "Bolder"},
+            {"type": "TextRun", "text": format!("{} ", escape(&line.sentence, MessageFormat::Teams))},
+            {"type": "TextRun", "text": "Dashboard", "selectAction": {"type": "Action.OpenUrl", "url": line.url}},
+        ]);
+        json!({"type": "RichTextBlock", "inlines": runs})
+    });
+    let card = json!({
+        "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
+        "type": "AdaptiveCard",
+        "version": "1.2",
+        "body": blocks.collect::<Vec<_>>(),
+    });
+    let attachment = json!({"contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": null, "content": card});
+    json!({"type": "message", "attachments": [attachment]})
 }
 
 fn take_bytes<T>(items: impl Iterator<Item = T>, max: usize, size: impl Fn(&T) -> usize) -> Vec<T> {
@@ -70,40 +128,79 @@ fn link(notice: &Notice, dashboard: &str) -> String {
     format!("{dashboard}/#/?incident={}", notice.incident.id)
 }
 
-fn format_line(notice: &Notice, dashboard: &str) -> String {
-    let incident = &notice.incident;
-    // An outage of the webhook can delay a message by hours.
-    let since = rfc3339(incident.since).replace('T', " ");
-    let sentence = match &incident.causes[..] {
-        [first, _, ..] if !incident.text.contains(&first.cause) => {
-            format!("{}; most often “{:.80}”", incident.text, first.cause)
+impl Line {
+    fn plain(title: String, dashboard: &str) -> Self {
+        let (sentence, url) = (String::new(), format!("{dashboard}/"));
+        Self {
+            title,
+            sentence,
+            url,
         }
-        _ => incident.text.clone(),
-    };
-    let title = match notice.event {
-        Event::Opened => format!("Incident since {since:.16} UTC"),
-        Event::Updated => "Incident continues".to_owned(),
-        Event::Resolved => format!(
-            "Resolved after {}. The incident was",
-            durations::approximate((incident.until - incident.since).max(0))
-        ),
-    };
-    format!(
-        "*{title}:* `{}` <{}|Dashboard>",
-        escape(&sentence),
-        link(notice, dashboard)
-    )
+    }
+
+    fn of(notice: &Notice, dashboard: &str) -> Self {
+        let incident = &notice.incident;
+        // An outage of the webhook can delay a message by hours.
+        let since = rfc3339(incident.since).replace('T', " ");
+        let sentence = match &incident.causes[..] {
+            [first, _, ..] if !incident.text.contains(&first.cause) => {
+                format!("{}; most often “{:.80}”", incident.text, first.cause)
+            }
+            _ => incident.text.clone(),
+        };
+        let lasted = durations::approximate((incident.until - incident.since).max(0));
+        let title = match (notice.event, notice.still_dead) {
+            (Event::Opened, _) => format!("Incident since {since:.16} UTC:"),
+            (Event::Updated, _) => "Incident continues:".to_owned(),
+            (Event::Resolved, 0) => format!("Resolved after {lasted}. The incident was:"),
+            (Event::Resolved, 1) => {
+                format!("Resolved after {lasted}, but 1 task is still dead. The incident was:")
+            }
+            (Event::Resolved, dead) => format!(
+                "Resolved after {lasted}, but {dead} tasks are still dead. The incident was:"
+            ),
+        };
+        let url = link(notice, dashboard);
+        Self {
+            title,
+            sentence,
+            url,
+        }
+    }
+
+    fn render(&self, format: MessageFormat) -> String {
+        let (Self { title, url, .. }, sentence) = (self, escape(&self.sentence, format));
+        match (format, sentence.is_empty()) {
+            (MessageFormat::Slack | MessageFormat::GoogleChat, true) => {
+                format!("{title} <{url}|Dashboard>")
+            }
+            (MessageFormat::Slack | MessageFormat::GoogleChat, false) => {
+                format!("*{title}* `{sentence}` <{url}|Dashboard>")
+            }
+            (MessageFormat::Discord, true) => format!("{title} [Dashboard](<{url}>)"),
+            (MessageFormat::Discord, false) => {
+                format!("**{title}** `{sentence}` [Dashboard](<{url}>)")
+            }
+            (_, true) => format!("{title} {url}"),
+            (_, false) => format!("{title} {sentence} {url}"),
+        }
+    }
 }
 
 /// Escapes text for a code span. A zero-width space interrupts the mentions and URLs that chat services find even there.
-fn escape(text: &str) -> String {
+fn escape(text: &str, format: MessageFormat) -> String {
     let mut safe = String::new();
     for (at, c) in text.chars().enumerate() {
         match c {
-            _ if at == MAX_SENTENCE_CHARS => return safe + "…",
-            '&' => safe += "&amp;",
-            '<' => safe += "&lt;",
-            '>' => safe += "&gt;",
+            // The second limit keeps a line within Discord's.
+            _ if at == MAX_SENTENCE_CHARS || safe.len() > 2 * MAX_SENTENCE_CHARS => {
+                return safe + "…";
+            }
+            '&' if format == MessageFormat::Slack => safe += "&amp;",
+            '<' if format == MessageFormat::Slack => safe += "&lt;",
+            '>' if format == MessageFormat::Slack => safe += "&gt;",
+            '<' => safe += "‹",
+            '>' => safe += "›",
             '`' => safe += "'",
             '@' => safe += "@\u{200b}",
             '/' if safe.ends_with(':') => safe += "\u{200b}/",
@@ -131,6 +228,7 @@ fn to_json(notice: &Notice, dashboard: &str) -> Value {
         "until": time(incident.until),
         "tasks": incident.tasks,
         "dead": incident.dead,
+        "still_dead": notice.still_dead,
         "queues": incident.queues.iter().take(MAX_QUEUES).collect::<Vec<_>>(),
         "subject": incident.subject,
         "causes": incident.causes.iter().map(|one| &one.cause).collect::<Vec<_>>(),

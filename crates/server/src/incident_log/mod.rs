@@ -11,7 +11,7 @@ pub mod notices;
 mod tests;
 mod webhook;
 
-pub use entry::{DAY_NS, Entry, MAX_EPISODE_CAUSES, MINUTE_NS};
+pub use entry::{DAY_NS, Entry, MAX_EPISODE_CAUSES, MINUTE_NS, Part};
 pub use history::IncidentLog;
 pub use notices::{NOTIFICATION_QUEUE, pending_message};
 pub use webhook::{SendError, Webhook};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::entry::{DAY_NS, Entry, MINUTE_NS};
+use super::entry::{Entry, MINUTE_NS, Part};
 use super::history::IncidentLog;
 use crate::proto::durable::NoticeState;
 use crate::proto::v1alpha1::Incident;
@@ -25,11 +25,9 @@ pub const FLAPPING_NS: i64 = 30 * MINUTE_NS;
 const BURST_MESSAGES: usize = 10;
 const BURST_NS: i64 = 60 * MINUTE_NS;
 const FLOOD_INTERVAL_NS: i64 = 5 * MINUTE_NS;
-/// The minimum interval between the messages about dead tasks.
-const UPDATE_INTERVAL_NS: i64 = 15 * MINUTE_NS;
-/// A cause is reported again after this long without a message, so that a nightly failure is reported every night.
-const REMINDER_NS: i64 = DAY_NS * 5 / 6;
-const MAX_REPORTED_CAUSES: usize = 200;
+/// A count is reported again once it has grown by this factor.
+const GROWTH_FACTOR: u64 = 10;
+const MAX_PARTS: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Event {
@@ -43,6 +41,8 @@ pub enum Event {
 pub struct Notice {
     pub event: Event,
     pub incident: Incident,
+    /// For a resolution: how many tasks of its queues are still dead.
+    pub still_dead: u64,
 }
 
 /// The task and body of the message that has yet to be delivered. There is only one at a time, so messages arrive in
@@ -69,6 +69,23 @@ fn has_passed(duration_ns: i64, since_ns: i64, now_ns: i64) -> bool {
 
 /// Marks the incidents that have been serious for long enough.
 pub fn mark_due(log: &mut IncidentLog, now_ns: i64) {
+    for one in log
+        .entries
+        .iter_mut()
+        .filter(|one| one.is_open() && one.state.notice() == NoticeState::Opened)
+    {
+        match reported_counts(one) {
+            // An earlier version has reported it.
+            None => remember(one, &one.parts.clone()),
+            // This incident can stay open for months, so a cause that has stopped must be reported when it returns.
+            Some(mut counts) if one.kind == "dead" && log.has_all_failures => {
+                counts
+                    .retain(|(digest, _)| one.parts.iter().any(|part| digest_of(part) == *digest));
+                store_counts(one, counts);
+            }
+            Some(_) => {}
+        }
+    }
     let unclosed = log.entries.iter().filter(|one| one.awaits_notice());
     let unclosed: Vec<_> = unclosed.map(|one| one.state.key.clone()).collect();
     for one in log
@@ -112,19 +129,6 @@ pub fn take(log: &mut IncidentLog, now_ns: i64) -> Vec<Notice> {
     let mut notices: Vec<_> = events
         .filter_map(|(one, event)| Some(report(one, event?, now_ns)))
         .collect();
-    for notice in notices
-        .iter_mut()
-        .filter(|one| one.event == Event::Resolved)
-    {
-        // A flapping problem lasted until its last occurrence.
-        let key = log
-            .entries
-            .iter()
-            .find(|one| one.id == notice.incident.id)
-            .map(|one| &one.state.key);
-        let series = log.entries.iter().filter(|one| Some(&one.state.key) == key);
-        notice.incident.until = series.map(|one| one.until).max().unwrap_or(now_ns);
-    }
     notices.sort_by_key(|one| (one.event, -one.incident.tasks));
     if !notices.is_empty() {
         log.header.message_times_ns.insert(0, now_ns);
@@ -133,89 +137,149 @@ pub fn take(log: &mut IncidentLog, now_ns: i64) -> Vec<Notice> {
     notices
 }
 
-fn next_event(one: &Entry, all: &[Entry], now_ns: i64) -> Option<Event> {
+/// Adds the dead tasks that remain to the resolutions of failures.
+pub fn count_dead(view: &dyn View, notices: &mut [Notice]) {
+    for Notice {
+        event,
+        incident,
+        still_dead,
+    } in notices
+    {
+        if *event == Event::Resolved
+            && matches!(&*incident.kind, "failing" | "poison" | "schedule" | "stuck")
+        {
+            let queues = incident
+                .queues
+                .iter()
+                .filter_map(|queue| view.counts().queue(queue));
+            *still_dead = queues.map(|counts| counts.dead()).sum();
+        }
+    }
+}
+
+/// An incident's next event, and the latest incident of its problem.
+fn next_event(one: &Entry, all: &[Entry], now_ns: i64) -> Option<(Event, Entry)> {
     if !one.awaits_notice() {
         return None;
     }
-    if has_settled(one, all, now_ns) {
-        return Some(Event::Resolved);
-    }
-    if one.state.notice() == NoticeState::Due {
-        return Some(Event::Opened);
-    }
-    (has_passed(UPDATE_INTERVAL_NS, one.state.notified_ns, now_ns)
-        && unreported_death(one, now_ns).is_some())
-    .then_some(Event::Updated)
+    let series = all.iter().filter(|other| {
+        other.state.key == one.state.key && (other.awaits_notice() || !other.is_minor)
+    });
+    let series: Vec<_> = series.collect();
+    let latest = series
+        .iter()
+        .max_by_key(|other| (other.is_open(), other.until))?;
+    let event = if has_settled(one, latest, &series, now_ns)
+        && !all.iter().any(|other| absorbs(other, one))
+    {
+        Event::Resolved
+    } else if one.state.notice() == NoticeState::Due {
+        Event::Opened
+    } else if latest.notify_after.is_some() && news(one, &latest.parts).is_some() {
+        Event::Updated
+    } else {
+        return None;
+    };
+    Some((event, (*latest).clone()))
 }
 
-fn unreported_death(one: &Entry, now_ns: i64) -> Option<&String> {
-    let is_forgotten = has_passed(REMINDER_NS, one.state.notified_ns, now_ns);
-    one.recent_deaths
-        .iter()
-        .find(|death| is_forgotten || !one.has_reported(death))
+fn digest_of(part: &Part) -> u64 {
+    xxh3_64(part.name.as_bytes())
 }
 
-/// Whether the problem has neither returned nor become part of another incident.
-fn has_settled(one: &Entry, all: &[Entry], now_ns: i64) -> bool {
-    if one.is_open() {
-        return false;
-    }
-    let series: Vec<_> = all
+/// The digest of each part that has been reported, with its count then. `None` if no counts are stored.
+fn reported_counts(one: &Entry) -> Option<Vec<(u64, u64)>> {
+    let pairs = one
+        .state
+        .reported_causes
+        .strip_prefix(&[0])?
+        .chunks_exact(2);
+    Some(pairs.map(|pair| (pair[0], pair[1])).collect())
+}
+
+fn store_counts(one: &mut Entry, counts: Vec<(u64, u64)>) {
+    let pairs = counts
+        .into_iter()
+        .take(2 * MAX_PARTS)
+        .flat_map(<[u64; 2]>::from);
+    one.state.reported_causes = [0].into_iter().chain(pairs).collect();
+}
+
+fn remember(one: &mut Entry, parts: &[Part]) {
+    let mut counts: Vec<_> = parts
         .iter()
-        .filter(|other| other.state.key == one.state.key)
+        .take(MAX_PARTS)
+        .map(|part| (digest_of(part), part.tasks))
         .collect();
+    let mut earlier = reported_counts(one).unwrap_or_default();
+    earlier.retain(|(digest, _)| counts.iter().all(|(other, _)| other != digest));
+    counts.append(&mut earlier);
+    store_counts(one, counts);
+}
+
+/// The largest of the parts that are new, or have grown tenfold since they were reported.
+fn news<'a>(one: &Entry, parts: &'a [Part]) -> Option<&'a Part> {
+    let counts = reported_counts(one).unwrap_or_default();
+    let is_news = |part: &&Part| {
+        let reported = counts.iter().find(|(digest, _)| *digest == digest_of(part));
+        reported.is_none_or(|(_, tasks)| part.tasks / GROWTH_FACTOR >= (*tasks).max(1))
+    };
+    parts
+        .iter()
+        .take(MAX_PARTS)
+        .filter(is_news)
+        .max_by_key(|part| part.tasks)
+}
+
+/// Whether the problem has ended, and has not returned.
+fn has_settled(one: &Entry, latest: &Entry, series: &[&Entry], now_ns: i64) -> bool {
     let is_flapping = series.iter().any(|other| {
         other.state.notice() == NoticeState::Resolved
             && other.state.notified_ns > one.since - FLAPPING_NS
     });
     let quiet_ns = if is_flapping { FLAPPING_NS } else { SETTLE_NS };
-    let is_absorbed = all.iter().any(|other| {
-        other.is_open()
-            && absorbs(other, one)
-            && one.queues.iter().any(|queue| other.queues.contains(queue))
-    });
-    !is_absorbed
-        && series
-            .iter()
-            .all(|other| !other.is_open() && has_passed(quiet_ns, other.until, now_ns))
+    !latest.is_open() && has_passed(quiet_ns, latest.until, now_ns)
 }
 
-/// Whether the detectors omit `one` while its queue has the `other` incident.
+/// Whether `one` has ended only because it has become part of the `other` incident.
 fn absorbs(other: &Entry, one: &Entry) -> bool {
-    match (&*one.kind, &*other.kind) {
+    let is_related = match (&*one.kind, &*other.kind) {
         ("failing", "failing") => one.state.episodes.is_empty(),
-        ("late", "failing" | "full" | "hung" | "paused" | "paused_function")
+        ("late", "expired" | "full" | "hung" | "paused" | "paused_function")
+        | ("paused" | "paused_function" | "hung" | "full", "late")
         | ("hung", "vanished")
         | ("skipped", "full") => true,
         _ => false,
-    }
+    };
+    // A minor backlog may last indefinitely.
+    is_related
+        && other.is_open()
+        && !(other.is_minor && other.kind == "late")
+        && one.queues.iter().any(|queue| other.queues.contains(queue))
 }
 
-fn report(one: &mut Entry, event: Event, now_ns: i64) -> Notice {
-    let mut incident = one.incident.clone();
-    if let Some(death) =
-        unreported_death(one, now_ns).filter(|_| event != Event::Resolved && one.cause_count > 1)
+fn report(one: &mut Entry, (event, latest): (Event, Entry), now_ns: i64) -> Notice {
+    let mut incident = Incident {
+        id: one.id.clone(),
+        since: one.since,
+        ..latest.incident
+    };
+    let is_one_of_several =
+        event == Event::Updated || event == Event::Opened && incident.cause_count > 1;
+    if let Some(part) =
+        news(one, &latest.parts).filter(|part| is_one_of_several && !part.name.is_empty())
     {
-        incident.text += &format!("; latest: {death}");
+        incident.text += &format!("; latest: {} {}", part.tasks, part.name);
     }
-    let state = &mut one.state;
-    if has_passed(REMINDER_NS, state.notified_ns, now_ns) {
-        state.reported_causes.clear();
-    }
-    let recent: Vec<_> = one
-        .recent_deaths
-        .iter()
-        .map(|death| xxh3_64(death.as_bytes()))
-        .collect();
-    state
-        .reported_causes
-        .retain(|cause| !recent.contains(cause));
-    state.reported_causes.splice(..0, recent);
-    state.reported_causes.truncate(MAX_REPORTED_CAUSES);
-    state.notified_ns = now_ns;
-    state.set_notice(match event {
+    remember(one, &latest.parts);
+    one.state.notified_ns = now_ns;
+    one.state.set_notice(match event {
         Event::Resolved => NoticeState::Resolved,
         _ => NoticeState::Opened,
     });
-    Notice { event, incident }
+    Notice {
+        event,
+        incident,
+        still_dead: 0,
+    }
 }

@@ -4,6 +4,7 @@ use super::history::{MAX_INCIDENTS, MAX_OPEN_OF_KIND};
 use super::notices::Event::{self, Opened, Resolved, Updated};
 use super::notices::Notice;
 use super::*;
+use crate::config::MessageFormat::{Discord, GoogleChat, Ntfy, Slack, Teams};
 use crate::proto::durable::{IncidentHeader, StoredIncident};
 use crate::proto::v1alpha1::Incident;
 
@@ -38,6 +39,7 @@ impl Leader {
             let (mut log, now_ns) = (self.log(), self.now_ns());
             log.update(observed.to_vec(), |_| true, now_ns);
             log.admit(now_ns);
+            log.has_all_failures = true;
             notices::mark_due(&mut log, now_ns);
             if !self.is_delivering {
                 messages.extend(notices::take(&mut log, now_ns).first().map(|one| one.event));
@@ -140,19 +142,86 @@ fn backlog_that_becomes_part_of_another_incident_is_not_reported_as_resolved() {
 }
 
 #[test]
-fn old_dead_tasks_do_not_hide_new_ones() {
-    let dead = |cause: &str| {
+fn new_cause_and_tenfold_growth_are_reported() {
+    let dead = |parts: &[(&str, u64)]| {
+        let parts = parts.iter().map(|&(name, tasks)| Part {
+            name: name.into(),
+            tasks,
+        });
         [Entry {
-            recent_deaths: vec![cause.into()],
+            parts: parts.collect(),
             ..entry("dead", "mail", 1)
         }]
     };
     let mut leader = Leader::default();
-    assert_eq!(leader.observe(30, &dead("bad address")), [Opened]);
-    assert_eq!(leader.observe(30, &dead("no database")), [Updated]);
-    assert_eq!(leader.observe(30, &dead("bad address")), []);
-    leader.minute += 23 * 60;
-    assert_eq!(leader.observe(30, &dead("no database")), [Updated]);
+    assert_eq!(leader.observe(3, &dead(&[("address", 2)])), [Opened]);
+    assert_eq!(leader.observe(3, &dead(&[("address", 19)])), []);
+    assert_eq!(leader.observe(3, &dead(&[("address", 20)])), [Updated]);
+    assert_eq!(
+        leader.observe(3, &dead(&[("database", 1), ("address", 21)])),
+        [Updated]
+    );
+    assert_eq!(leader.observe(3, &dead(&[("address", 21)])), []);
+    assert_eq!(
+        leader.observe(3, &dead(&[("database", 2), ("address", 21)])),
+        [Updated]
+    );
+}
+
+#[test]
+fn growth_is_reported_while_a_flapping_incident_awaits_its_resolution() {
+    let mut leader = Leader::default();
+    for expected in [&[Opened, Resolved][..], &[Opened]] {
+        let mut messages = leader.observe(3, &[entry("late", "mail", 5)]);
+        messages.extend(leader.observe(3, &[]));
+        assert_eq!(messages, expected);
+    }
+    assert_eq!(leader.observe(3, &[entry("late", "mail", 500)]), [Updated]);
+}
+
+#[test]
+fn reported_incident_is_resolved_after_the_clock_is_set_back() {
+    let mut leader = Leader::default();
+    assert_eq!(leader.observe(3, &[entry("late", "mail", 1)]), [Opened]);
+    leader.minute -= 600;
+    assert_eq!(leader.observe(3, &[]), [Resolved]);
+}
+
+#[test]
+fn every_format_fits_its_service_and_mentions_nobody() {
+    let notice = |_| Notice {
+        event: Opened,
+        incident: Incident {
+            text: "<users/all> <@&1> @everyone <at>all</at> 語".repeat(40),
+            ..Incident::default()
+        },
+        still_dead: 0,
+    };
+    let (notices, dashboard) = (
+        (0..50).map(notice).collect::<Vec<_>>(),
+        format!("https://{}", "a".repeat(240)),
+    );
+    for (format, limit) in [
+        (Teams, 28_000),
+        (GoogleChat, 4096),
+        (Discord, 2000),
+        (Ntfy, 4096),
+    ] {
+        let body = message::for_notices(&notices, format, &dashboard);
+        let text = std::str::from_utf8(&body).unwrap();
+        assert!(
+            text.len() <= limit
+                && text.contains("Incident since")
+                && text.contains("Further incidents"),
+            "{text}"
+        );
+        assert!(
+            ["<users", "<@", "@everyone", "<at>"]
+                .iter()
+                .all(|mention| !text.contains(mention)),
+            "{text}"
+        );
+    }
 }
 
 #[test]
@@ -163,8 +232,13 @@ fn message_is_bounded_and_contains_no_foreign_markup() {
             text: "`\n<!channel> @here <http://a|b> & ä".repeat(40),
             ..Incident::default()
         },
+        still_dead: 0,
     };
-    let body = message::for_notices(&(0..500).map(notice).collect::<Vec<_>>(), "http://jobs");
+    let body = message::for_notices(
+        &(0..500).map(notice).collect::<Vec<_>>(),
+        Slack,
+        "http://jobs",
+    );
     assert!(body.len() < 100_000);
     let body: serde_json::Value = serde_json::from_slice(&body).unwrap();
     let text = body["text"].as_str().unwrap();

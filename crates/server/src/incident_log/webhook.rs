@@ -5,7 +5,7 @@ use std::time::Duration;
 use corndogs_push::{Delivery, Endpoint, EndpointSettings, EndpointUrl};
 
 use crate::blocking;
-use crate::config::{Config, NotifyConfig, WebhookUrl};
+use crate::config::{Config, MessageFormat, NotifyConfig, WebhookUrl};
 use crate::proto::v1alpha1::Task;
 use crate::reload::{FileError, content_lines};
 
@@ -45,11 +45,22 @@ impl Webhook {
         })
     }
 
+    pub fn format(&self) -> MessageFormat {
+        self.config.format
+    }
+
     /// Reads the files. Each message does this, so the secrets can be replaced without a restart.
     pub fn load(&self) -> Result<Endpoint, String> {
+        let is_text = self.format() == MessageFormat::Ntfy;
+        let headers = ["content-type: text/plain; charset=utf-8", "title: Corndogs"];
         let endpoint = Endpoint::new(EndpointSettings {
             url: self.url()?,
-            headers: Vec::new(),
+            uses_proxy: true,
+            headers: headers
+                .iter()
+                .filter(|_| is_text)
+                .flat_map(|header| header.parse())
+                .collect(),
             header_file: None,
             secret_file: self
                 .config

@@ -20,13 +20,13 @@ use crate::api::convert::results::ResultLimits;
 use crate::api::convert::translator::{RequestDefaults, Translator};
 use crate::api::grpc_router::GrpcRouter;
 use crate::api::notifications;
+use crate::api::notifications::NodeFiles;
 use crate::api::request::audit::AuditTrail;
 use crate::api::request::authorization::Authorizer;
 use crate::api::request::backend::Backend;
 use crate::api::routes::Calls;
 use crate::config::Config;
 use crate::connection::Connection;
-use crate::incident_log::Webhook;
 use crate::net::TcpListener;
 use crate::node::Node;
 use crate::proto::{PUBLIC_DESCRIPTORS, SCALER_DESCRIPTORS};
@@ -91,10 +91,11 @@ impl ClientServer {
         &self,
         config: &Config,
         guard: AccessGuard,
+        files: NodeFiles,
         node: &Node,
     ) -> Result<(), ServerError> {
         self.dispatch
-            .set_services(build_services(config, guard, node)?);
+            .set_services(build_services(config, guard, files, node)?);
         Ok(())
     }
 
@@ -125,6 +126,7 @@ impl ClientServer {
 fn build_services(
     config: &Config,
     guard: AccessGuard,
+    files: NodeFiles,
     node: &Node,
 ) -> Result<Services, ServerError> {
     let permits = Arc::new(Authorizer {
@@ -157,14 +159,8 @@ fn build_services(
         },
         as_original: config.as_original,
     };
-    let backend = Arc::new(Backend::new(
-        permits.clone(),
-        translator,
-        config.idempotency_window,
-        config.archive_retention,
-        Webhook::of(config),
-    ));
-    notifications::start(&backend);
+    let backend = Arc::new(Backend::new(permits.clone(), translator, config));
+    notifications::start(&backend, files);
     let corndogs = GrpcRouter {
         calls: Arc::new(Calls::new(backend)),
         max_message: config.max_message,

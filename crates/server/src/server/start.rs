@@ -26,6 +26,7 @@ use super::web::WebHandler;
 use super::{cluster_identity, config_checks, peer_listener, reload_on_sighup};
 use crate::access::{AccessGuard, AuthRequirement, ListenerPolicy};
 use crate::api::connect::ConnectAdapter;
+use crate::api::notifications::NodeFiles;
 use crate::background;
 use crate::clock::Clock;
 use crate::config::Config;
@@ -221,6 +222,10 @@ async fn start_node_with(
     health: Arc<HealthState>,
     dispatch: Dispatcher,
 ) -> Result<RunningServer, ServerError> {
+    let node_files = NodeFiles {
+        certificates: certificates.server_configs(),
+        state_dir: directory.group_dir(0),
+    };
     let NodeTls {
         clients,
         peers: peer_tls,
@@ -273,7 +278,7 @@ async fn start_node_with(
         background::spawn(fencing.run(node.clone()));
         background::spawn(bootstrap::bootstrap_group(raft, peers));
     }
-    calls.open(config, guard, &node)?;
+    calls.open(config, guard, node_files, &node)?;
     Ok(RunningServer {
         calls,
         node,

@@ -37,6 +37,8 @@ pub struct QueueWorkers {
     /// The states that they claim from.
     pub states: BTreeSet<String>,
     pub overdue: Option<OverdueTasks>,
+    /// The number of tasks of each worker's most common function, by queue and function.
+    pub running: BTreeMap<(String, String), u64>,
 }
 
 /// The tasks of a queue that have run for much longer than usual.
@@ -145,8 +147,18 @@ impl Roster {
     }
 
     fn count(&mut self, worker: &ConnectedWorker) {
+        let mut running: BTreeMap<_, u64> = BTreeMap::new();
+        for task in worker.tasks.iter().filter(|task| !task.function.is_empty()) {
+            *running.entry((&task.queue, &task.function)).or_default() += 1;
+        }
+        let most = running.into_iter().max_by_key(|(_, tasks)| *tasks);
         for queue in &worker.queues {
             let sum = self.queues.entry(queue.clone()).or_default();
+            if let Some(((its_queue, function), tasks)) = most {
+                *sum.running
+                    .entry((its_queue.clone(), function.clone()))
+                    .or_default() += tasks;
+            }
             sum.connected += 1;
             sum.busy += u64::from(
                 worker.running + worker.abandoned_slots >= worker.slots.max(1)

@@ -10,6 +10,7 @@ use super::task::bulk_operation::BulkOptions;
 use super::task::bulk_operation::BulkSelection;
 use super::task::list_and_history::{self, check_cause_support};
 use crate::cli::connection::client::{ClientFlags, MutationFlags};
+use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
 use crate::cli::flags::filter::{AgeFlag, ContentFlags, DEAD};
 use crate::cli::output::command_result::CommandOutput;
 use crate::proto::v1alpha1::{ListTasksRequest, RequeueTasksRequest, TaskFilter};
@@ -148,9 +149,8 @@ pub struct PurgeDead {
     /// Purge tasks in all queues. Implied by --cause or --older-than without --queue.
     #[arg(long, conflicts_with = "queue")]
     all: bool,
-    /// Has no effect. This command was released without a confirmation prompt, and scripts rely on that.
-    #[arg(short, long, hide = true)]
-    yes: bool,
+    #[command(flatten)]
+    confirmation: ConfirmationFlag,
     /// Purge only tasks with this cause, as printed by `corndogs dead causes`, or with an error like this one. Cannot be combined with --max-tasks.
     #[arg(long, value_name = "TEXT", value_parser = parse_cause, conflicts_with_all = ["max_tasks", "page_token"])]
     cause: Option<String>,
@@ -184,6 +184,12 @@ impl PurgeDead {
             reach: self.reach,
             cause: self.cause.unwrap_or_default(),
         };
+        if tasks.filter.queue.is_empty() && self.confirmation.should_ask() && !tasks.reach.dry_run {
+            let count = tasks.describe_count(&self.client.client).await?;
+            confirm(&format!(
+                "Purge {count} from the dead-letter queues of all queues?"
+            ))?;
+        }
         let client = client_for_selection(self.client, &tasks);
         bulk::cancel(&client, tasks, bulk::Cancellation::Forced).await
     }

@@ -46,6 +46,9 @@ fn format_incident(incident: &Incident) -> String {
             format_short_time(incident.done_at)
         );
     }
+    if incident.is_minor && incident.until == 0 && is_terminal() {
+        text += "; minor, so no notification is sent";
+    }
     // Skip a sole cause that the incident's text already contains.
     let is_told =
         |cause: &Cause| incident.cause_count == 1 && text.contains(&*escape_control(&cause.cause));

@@ -37,7 +37,8 @@ pub struct ShowOverview {
     /// Show all incidents of the last week.
     #[arg(long)]
     history: bool,
-    /// Exit with status 1 if an incident is active or a task is dead, for use in monitoring systems.
+    /// Exit with status 1 if a task is dead, or an active incident is serious enough for a notification. For use in
+    /// monitoring systems.
     #[arg(long, conflicts_with = "watch")]
     check: bool,
     #[command(flatten)]
@@ -74,7 +75,7 @@ impl ShowOverview {
         let active = response
             .incidents
             .iter()
-            .filter(|one| one.until == 0)
+            .filter(|one| one.until == 0 && !one.is_minor)
             .count();
         // A resolved incident can leave dead tasks behind.
         if self.check && (active > 0 || response.dead > 0) {

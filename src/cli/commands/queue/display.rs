@@ -104,6 +104,12 @@ pub fn non_default_settings(settings: &QueueSettings) -> Vec<(&'static str, Stri
             format_payload_retention(settings.payload_retention),
         ));
     }
+    if settings.acceptable_wait != 0 {
+        pairs.push((
+            "acceptable_wait",
+            format_payload_retention(settings.acceptable_wait),
+        ));
+    }
     let backoff = settings.default_retry_backoff.as_ref();
     pairs.extend(backoff.map(|backoff| ("retry_backoff", text_format::format_backoff(backoff))));
     pairs

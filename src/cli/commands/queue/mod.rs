@@ -7,6 +7,7 @@ mod legacy_rate_limit;
 mod list;
 mod purge;
 mod rate_limit;
+mod retention;
 mod settings;
 
 verbs! {

@@ -8,12 +8,15 @@ use corndogs_console::notice::print_note;
 use serde::Serialize;
 
 use super::display::format_settings;
+use super::retention::{self, Retention};
 use super::{legacy_rate_limit, rate_limit};
 use crate::cli::commands::limit::add_key_hint;
 use crate::cli::connection::client::{MutationFlags, TaskService, unsupported_flag};
+use crate::cli::connection::unknown_function;
 use crate::cli::connection::unknown_queue;
 use crate::cli::flags::amounts::{collect_units, parse_pause_duration};
 use crate::cli::flags::backoff::RetryBackoffFlags;
+use crate::cli::flags::confirmation::ConfirmationFlag;
 use crate::cli::flags::request_fields::{parse_list_item, parse_retries};
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::name_hints;
@@ -92,16 +95,20 @@ pub struct SetQueue {
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     default_claim_timeout: Option<i64>,
     /// How long completed and canceled tasks are kept: seconds, or a duration such as 7d.
-    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
-    retention: Option<i64>,
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| Retention::parse(text, parse_seconds))]
+    retention: Option<Retention>,
     /// How long finished tasks keep their payloads and step values, for `task get` and `task rerun`: a duration such as 7d,
     /// off, or default for the server's --payload-retention.
-    #[arg(long, value_name = "DURATION", value_parser = parse_payload_retention)]
-    payload_retention: Option<i64>,
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| Retention::parse(text, parse_payload_retention))]
+    payload_retention: Option<Retention>,
     /// How long dead tasks are kept before they are purged, including those that are dead already: a duration such as 30d.
     /// With 0 or forever, they stay until they are requeued or purged.
-    #[arg(long, value_name = "DURATION", value_parser = parse_dead_retention)]
-    dead_retention: Option<i64>,
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| Retention::parse(text, parse_dead_retention))]
+    dead_retention: Option<Retention>,
+    /// How long tasks may wait before a notification is sent, whatever the reason: a duration such as 5m, off, or default for
+    /// the server's --acceptable-wait, which exempts intended waits.
+    #[arg(long, value_name = "DURATION", value_parser = parse_payload_retention)]
+    acceptable_wait: Option<i64>,
     /// The number of failed or timed-out attempts after which a task moves to the dead-letter queue, unless the task specifies its own.
     #[arg(long, value_name = "N")]
     max_attempts: Option<i64>,
@@ -111,12 +118,18 @@ pub struct SetQueue {
     #[command(flatten)]
     retry_backoff: RetryBackoffFlags,
     #[command(flatten)]
+    confirmation: ConfirmationFlag,
+    #[command(flatten)]
     client: MutationFlags,
 }
 
 impl SetQueue {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         name_hints::warn_if_invisible([&self.queue]);
+        if self.confirmation.should_ask() {
+            let given = [self.retention, self.payload_retention, self.dead_retention];
+            retention::confirm_bare_numbers(&self.client.client, &self.queue, given).await?;
+        }
         let default_retry_backoff = self.merge_backoff().await?;
         let request = SetQueueRequest {
             queue: self.queue,
@@ -132,10 +145,10 @@ impl SetQueue {
             max_waiting_per_group: self.max_waiting_per_group,
             default_timeout: self.default_timeout,
             default_claim_timeout: self.default_claim_timeout,
-            retention: self.retention,
-            payload_retention: self.payload_retention,
+            retention: self.retention.map(|given| given.seconds),
+            payload_retention: self.payload_retention.map(|given| given.seconds),
             max_bytes: self.max_bytes,
-            dead_retention: self.dead_retention,
+            dead_retention: self.dead_retention.map(|given| given.seconds),
             default_max_attempts: self.max_attempts.or(self.attempts_from_retries),
             default_retry_backoff,
             fair: self.fair,
@@ -143,6 +156,7 @@ impl SetQueue {
             order_by: self.order_by,
             dead_stops_order: self.dead_stops_order,
             due_order: self.due_order,
+            acceptable_wait: self.acceptable_wait,
             ..SetQueueRequest::default()
         };
         match self.rate_limit {
@@ -224,6 +238,7 @@ pub async fn reset_settings(
         order_by: vec![String::new(); old.order_by.len().min(1)],
         dead_stops_order: old.dead_stops_order.then_some(false),
         due_order: old.due_order.then_some(false),
+        acceptable_wait: zero(old.acceptable_wait),
         rate_limit: current.accepts_rate_limit.then(RateLimit::default),
         pause_function: None,
     };
@@ -284,6 +299,9 @@ pub struct ResumeQueue {
 impl PauseQueue {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         let (queue, pause_for) = (self.queue, self.length.unwrap_or_default());
+        if let Some(function) = &self.function {
+            unknown_function::warn_if_unknown(&self.client.client, &queue, function).await;
+        }
         let request = match self.function {
             Some(function) => SetQueueRequest {
                 queue,
@@ -382,7 +400,7 @@ async fn update_settings(
     let (per_group, payload_retention) = (request.max_waiting_per_group, request.payload_retention);
     let (max_bytes, dead_retention) = (request.max_bytes, request.dead_retention);
     let pause = request.pause_function.clone();
-    let due_order = request.due_order();
+    let (due_order, acceptable_wait) = (request.due_order(), request.acceptable_wait);
     let changed = client.mutate(request, TaskService::set_queue).await;
     let response = changed.map_err(add_key_hint)?;
     let settings = response.settings.as_ref();
@@ -393,6 +411,11 @@ async fn update_settings(
         return Err(unsupported_flag("--due-order"));
     }
     for (flag, given, saved) in [
+        (
+            "--acceptable-wait",
+            acceptable_wait,
+            settings.map(|saved| saved.acceptable_wait),
+        ),
         (
             "--max-waiting-per-group",
             per_group,

@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 use corndogs_clock::durations;
 use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_control, escape_name, shell_quote};
+use corndogs_console::notice::print_note;
 use corndogs_console::timestamp::format_relative;
 
 use crate::cli::commands::limit::fetch_queues;
@@ -289,6 +290,11 @@ pub struct ShowWorkers {
 
 impl ShowWorkers {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
+        if is_terminal() {
+            print_note(
+                "these statistics include workers that have left; `corndogs worker list` shows the connected ones",
+            );
+        }
         self.watch
             .run(&self.client, async || self.query().await)
             .await

@@ -15,6 +15,7 @@ use super::state_names::{RETRYING, SCHEDULED, selects_only, supports_statuses};
 use super::steps::fetch_steps;
 use crate::cli::commands::audit::OperationKind;
 use crate::cli::connection::client::{MutationFlags, TaskService};
+use crate::cli::connection::unknown_queue;
 use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
 use crate::cli::flags::filter::{ContentFlags, DEAD, FilterFlags, describe_filter};
 use crate::cli::output::command_result::CommandOutput;
@@ -101,7 +102,7 @@ pub fn queue_or_all(queue: Option<String>) -> Result<String, CommandError> {
 #[derive(Debug, Args)]
 pub struct CancelTasks {
     /// Archive the tasks immediately, even if their handlers handle cancellation. Running tasks that are included free
-    /// their keys and limits. Implies --yes.
+    /// their keys and limits. With --queue, it implies --yes.
     #[arg(long, overrides_with = "force")]
     force: bool,
     #[command(flatten)]
@@ -116,11 +117,15 @@ impl CancelTasks {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         let tasks = self.target.into_selection(&self.client).await?;
         celery::warn_before_cancel(&self.client, &tasks).await;
-        if self.force {
-            return cancel(&self.client, tasks, Cancellation::Forced).await;
+        if !self.force || tasks.filter.queue.is_empty() {
+            confirm_cancel(&self.client, &tasks, &self.confirmation).await?;
         }
-        confirm_cancel(&self.client, &tasks, &self.confirmation).await?;
-        cancel(&self.client, tasks, Cancellation::Graceful).await
+        let cancellation = if self.force {
+            Cancellation::Forced
+        } else {
+            Cancellation::Graceful
+        };
+        cancel(&self.client, tasks, cancellation).await
     }
 }
 
@@ -201,6 +206,9 @@ pub struct RequeueTasks {
     /// Set if the command was spelled `task run-now --all`.
     #[arg(long, hide = true)]
     run_now: bool,
+    /// Has no effect, because a requeue asks for no confirmation.
+    #[arg(short, long, hide = true)]
+    yes: bool,
     #[command(flatten)]
     client: MutationFlags,
 }
@@ -320,6 +328,7 @@ impl UpdateTasks {
             due_time: self.placement.reschedule,
             new_queue: self.placement.move_to.clone().unwrap_or_default(),
         };
+        unknown_queue::warn_if_unused(&self.client.client, &change.new_queue).await;
         let call = async |target| {
             let request = UpdateTasksRequest {
                 target,

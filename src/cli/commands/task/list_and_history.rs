@@ -13,7 +13,7 @@ use super::lookup::TaskLookup;
 use super::state_names::{self, has_due_time, is_finished, resolve_names};
 use super::task_table::format_tasks;
 use crate::cli::connection::client::{ClientFlags, TaskService, unsupported_flag};
-use crate::cli::connection::unknown_queue;
+use crate::cli::connection::unknown_function;
 use crate::cli::connection::watch::WatchFlag;
 use crate::cli::flags::filter::{DEAD, ExtraFilter, FilterFlags};
 use crate::cli::flags::request_fields::PageFlags;
@@ -313,7 +313,8 @@ async fn with_no_match_note(
     request: &ListTasksRequest,
     answer: CommandOutput,
 ) -> CommandOutput {
-    let unknown = unknown_queue::unknown_queue_message(client, &filter_queue(request)).await;
+    let filter = request.filter.clone().unwrap_or_default();
+    let unknown = unknown_function::unknown_name_message(client, &filter).await;
     answer.with_note(unknown.as_deref().unwrap_or("no task matches"))
 }
 

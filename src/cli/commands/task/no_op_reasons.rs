@@ -10,7 +10,7 @@ use super::list_and_history::{fetch_matching, fetch_task_page};
 use super::state_names::{RETRYING, SCHEDULED};
 use crate::cli::commands::limit;
 use crate::cli::connection::client::{ClientFlags, TaskService};
-use crate::cli::connection::unknown_queue;
+use crate::cli::connection::unknown_function;
 use crate::cli::flags::filter::{DEAD, ExtraFilter};
 use crate::cli::flags::request_fields::claim_queues;
 use crate::cli::flags::task_ref::TaskRef;
@@ -240,7 +240,7 @@ async fn diagnose_bulk_no_op(
     let filter = request.filter.clone().unwrap_or_default();
     let found = fetch_matching(client, request, extra).await?;
     if found.tasks.is_empty() {
-        let none = unknown_queue::unknown_queue_message(client, &filter.queue).await;
+        let none = unknown_function::unknown_name_message(client, &filter).await;
         if !filter.statuses.is_empty() {
             return Ok(
                 none.unwrap_or_else(|| format!("no {} task matches", filter.statuses.join(" or ")))
@@ -256,8 +256,8 @@ async fn diagnose_bulk_no_op(
                 .tasks
                 .as_slice()
             {
-                [] if filter.queue.is_empty() => "no task matches".to_owned(),
                 [] if none.is_some() => none.unwrap_or_default(),
+                [] if filter.queue.is_empty() => "no task matches".to_owned(),
                 [] => {
                     let held = describe_state_counts(client, &filter.queue).await?;
                     let held = held.unwrap_or_else(|| empty_queue_message(&filter.queue));

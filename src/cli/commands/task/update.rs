@@ -64,6 +64,7 @@ impl UpdateTask {
         };
         let client = &self.client.client;
         named.uuid = resolve_id(client, &named.queue, named.uuid).await?;
+        crate::cli::connection::unknown_queue::warn_if_unused(client, &change.new_queue).await;
         let has_payload = change.payload.is_some();
         let changes = change != UpdateTasksRequest::default();
         if changes {

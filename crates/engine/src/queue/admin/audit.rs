@@ -7,7 +7,8 @@
 //! command's changes, so the trail is exact after a crash. The end of the call only adds an error, or the final count
 //! of a call that has a single command.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use prost::Message;
@@ -26,6 +27,8 @@ const OPERATIONS: (u8, usize) = (reserved::OPERATIONS, 10_000);
 const REJECTIONS: (u8, usize) = (reserved::REJECTIONS, 1000);
 const SIGNALS: (u8, usize) = (reserved::SIGNALS, 1000);
 const KINDS: [(u8, usize); 3] = [OPERATIONS, REJECTIONS, SIGNALS];
+/// Selecting signals reads all of them, so this many more are evicted each time.
+const EVICTED_SIGNALS: usize = 100;
 /// How many recent records are searched for an earlier call of the same operation.
 const MAX_SCANNED_RECORDS: usize = 200;
 
@@ -134,8 +137,12 @@ pub(crate) fn step(view: &impl View, now: Now, audit: Audit) -> Step {
         }
         if records > 0 {
             let surplus = (documents.of_kind(kind).count() + records).saturating_sub(most);
-            let oldest = documents.of_kind(kind).take(surplus);
-            changes.extend(oldest.map(|(name, value)| Change::Document {
+            let oldest =
+                match kind == SIGNALS.0 && surplus > 0 && view.has(version::FAIR_SIGNAL_RECORDS) {
+                    true => most_common_signals(view, surplus + EVICTED_SIGNALS),
+                    false => documents.of_kind(kind).take(surplus).collect(),
+                };
+            changes.extend(oldest.into_iter().map(|(name, value)| Change::Document {
                 key: DocumentKey {
                     kind,
                     name: name.clone(),
@@ -148,9 +155,44 @@ pub(crate) fn step(view: &impl View, now: Now, audit: Audit) -> Step {
     (Outcome::Task(None), changes)
 }
 
+/// Selects the records of routine signals, oldest first. Each one comes from the sender with the most records, and has
+/// that sender's most common name or topic. A rare signal therefore stays, whichever client has sent it.
+fn most_common_signals(view: &impl View, count: usize) -> Vec<(&Name, &Bytes)> {
+    let mut senders: BTreeMap<_, BTreeMap<_, VecDeque<_>>> = BTreeMap::new();
+    for (name, value) in view.documents().of_kind(SIGNALS.0) {
+        let record = AuditRecord::decode(value.clone()).unwrap_or_default();
+        let topics = senders
+            .entry((record.caller, record.is_by_operator))
+            .or_default();
+        // Numbers vary within one kind of signal, as in `page-7`.
+        let topic = ["\"name\":\"", "\"topic\":\""]
+            .iter()
+            .find_map(|field| record.subject.split_once(field));
+        let topic = topic
+            .and_then(|(_, rest)| rest.split('"').next())
+            .unwrap_or_default();
+        let topic = topic.replace(|c: char| c.is_ascii_digit(), "");
+        topics.entry(topic).or_default().push_back((name, value));
+    }
+    let mut next = || {
+        let topics = senders
+            .values_mut()
+            .max_by_key(|topics| topics.values().map(VecDeque::len).sum::<usize>())?;
+        let records = topics.values_mut().max_by_key(|records| {
+            (
+                records.len(),
+                Reverse(records.front().map(|(name, _)| *name)),
+            )
+        });
+        records?.pop_front()
+    };
+    (0..count).map_while(|_| next()).collect()
+}
+
 fn kind_of(view: &impl View, record: &AuditRecord) -> u8 {
     match &*record.call {
         _ if record.is_refusal => REJECTIONS.0,
+        "SendMessage" | "SignalTask" if view.has(version::FAIR_SIGNAL_RECORDS) => SIGNALS.0,
         _ if record.is_by_operator && view.has(version::OPERATOR_SIGNALS) => OPERATIONS.0,
         "SendMessage" if view.has(version::STEP_RECOVERY) => SIGNALS.0,
         "SignalTask" if view.has(version::STEPS) => SIGNALS.0,
@@ -371,21 +413,46 @@ mod tests {
     }
 
     #[test]
-    fn routine_messages_do_not_evict_an_operators_signal() {
-        let mut store = MemoryStore::new();
-        store.record(Change::RaiseVersion(version::NEWEST)).unwrap();
-        let records = Vec::from([true, false].map(|is_by_operator| AuditRecord {
+    fn routine_signals_evict_no_action_of_an_operator() {
+        let signal = |caller: &str, is_by_operator, name: &str| AuditRecord {
             call: "SignalTask".into(),
+            caller: caller.into(),
+            subject: format!(r#"{{"name":"{name}","uuid":"u"}}"#),
             is_by_operator,
             ..AuditRecord::default()
-        }));
-        for change in step(&store, Now::from_ns(5), Audit { records }).1 {
-            store.record(change).unwrap();
+        };
+        for (operator, routine) in [
+            (signal("", true, "page-1"), signal("", false, "")),
+            (signal("ann", false, "page-1"), signal("app", false, "")),
+            (signal("", false, "approve"), signal("", false, "")),
+            (signal("", true, "approve"), signal("", true, "")),
+        ] {
+            let mut store = MemoryStore::new();
+            store.record(Change::RaiseVersion(version::NEWEST)).unwrap();
+            let routine = (0..SIGNALS.1 + 300).map(|at| {
+                signal(
+                    &routine.caller,
+                    routine.is_by_operator,
+                    &format!("page-{at}"),
+                )
+            });
+            for record in [operator.clone()].into_iter().chain(routine) {
+                let changes = step(
+                    &store,
+                    Now::from_ns(5),
+                    Audit {
+                        records: vec![record],
+                    },
+                )
+                .1;
+                changes
+                    .into_iter()
+                    .for_each(|change| store.record(change).unwrap());
+            }
+            let kept = records_before(&store, i64::MAX, usize::MAX).unwrap();
+            assert!(kept.len() <= SIGNALS.1 && kept.iter().any(|(_, record)| *record == operator));
+            assert_eq!(store.documents().of_kind(OPERATIONS.0).count(), 0);
         }
-        record(&mut store, "SendMessage", false, SIGNALS.1);
-        let mut kept = records_before(&store, i64::MAX, usize::MAX).unwrap();
-        kept.retain(|(_, record)| record.call == "SignalTask");
-        assert!(matches!(&kept[..], [(_, record)] if record.is_by_operator));
     }
 
     #[test]

@@ -187,6 +187,9 @@ fn strip_unsupported_fields(view: &impl View, mut set: SetQueue) -> SetQueue {
     if !view.has(version::DUE_ORDER) {
         set.has_due_order = None;
     }
+    if !view.has(version::ACCEPTABLE_WAITS) {
+        set.acceptable_wait_s = None;
+    }
     if !view.has(version::QUEUE_STORAGE_LIMITS) {
         (set.max_bytes, set.dead_retention_s) = (None, None);
     }
@@ -280,6 +283,7 @@ fn merge_settings(mut settings: QueueSettings, now: Now, set: SetQueue) -> Queue
     settings.payload_retention_s = set
         .payload_retention_s
         .unwrap_or(settings.payload_retention_s);
+    settings.acceptable_wait_s = set.acceptable_wait_s.unwrap_or(settings.acceptable_wait_s);
     if let Some(backoff) = set.default_backoff {
         settings.default_backoff = Some(backoff).filter(|backoff| backoff.initial_s > 0);
     }

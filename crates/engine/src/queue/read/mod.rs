@@ -10,6 +10,7 @@ pub mod forecast;
 pub mod functions;
 pub mod incidents;
 pub mod indexed;
+pub mod intended_waits;
 pub mod joins;
 pub mod lane_heads;
 pub mod largest_group;

@@ -299,7 +299,6 @@ impl Overview {
     /// # Errors
     /// If the view can't be read.
     pub fn with_details(mut self, view: &dyn View, now_ns: i64) -> Result<Self, StoreError> {
-        let is_long_ago = |at_ns: i64| now_ns.saturating_sub(at_ns) >= LATE_AFTER_NS;
         for queue in &mut self.queues {
             let control = view.controls().get(&queue.name);
             queue.rate_limit = rate_limit::of(view, &queue.name);
@@ -326,7 +325,13 @@ impl Overview {
                 }
             }
             queue.waiting_since_ns = longest_wait::of_queue(view, &queue.name)?;
-            let late_ns = queue.waiting_since_ns.filter(|at_ns| is_long_ago(*at_ns));
+            let late_after_ns = match control.map_or(0, |it| it.settings.acceptable_wait_s) {
+                seconds @ 1..60 => seconds * 1_000_000_000,
+                _ => LATE_AFTER_NS,
+            };
+            let late_ns = queue
+                .waiting_since_ns
+                .filter(|at_ns| now_ns.saturating_sub(*at_ns) >= late_after_ns);
             queue.late = late_ns.map(|since_ns| (since_ns, DelayAnalysis::default()));
             if queue.late.is_none() {
                 queue

@@ -8,7 +8,8 @@ use crate::now::Now;
 use crate::proto::v1alpha1::{BacklogTrend, LimitUse};
 use crate::queue::limits::paused_functions;
 use crate::queue::read::blocking_limits::{self, BlockingLimit};
-use crate::queue::read::delay_analysis::Slowdown;
+use crate::queue::read::delay_analysis::{LATE_AFTER_NS, Slowdown};
+use crate::queue::read::intended_waits::IntendedWaits;
 use crate::queue::read::overview::QueueSummary;
 use crate::store::rows::group_key;
 use crate::store::{StoreError, View};
@@ -25,6 +26,8 @@ pub struct Delay {
     pub paused_limit_tasks: u64,
     /// Whether all its waiting tasks belong to paused functions.
     pub is_function_paused: bool,
+    /// When its longest wait for a worker began, unless all its tasks wait on purpose.
+    pub unintended_since_ns: Option<i64>,
     pub text: String,
 }
 
@@ -37,10 +40,16 @@ pub struct Blockers {
     paused_limit_tasks: u64,
     /// Each paused function that has waiting tasks, with their number.
     functions: Vec<(String, u64)>,
+    unintended_since_ns: Option<i64>,
 }
 
 impl Blockers {
-    pub fn read(view: &dyn View, queue: &QueueSummary, now: Now) -> Result<Self, StoreError> {
+    pub fn read(
+        view: &dyn View,
+        intended: &IntendedWaits,
+        queue: &QueueSummary,
+        now: Now,
+    ) -> Result<Self, StoreError> {
         if queue.late.is_none() {
             return Ok(Self::default());
         }
@@ -50,6 +59,7 @@ impl Blockers {
         let functions = paused_functions::waiting(view, name)?.into_iter();
         let functions = functions.filter(|(_, tasks)| *tasks > 0);
         Ok(Self {
+            unintended_since_ns: intended.longest_other(name, &queue.waiting_states)?,
             holds: view.controls().holds().count(name),
             is_throttled: !limits.is_empty() && blocking_limits::blocks_all_tasks(view, name, now)?,
             paused_limit_tasks: paused
@@ -99,8 +109,8 @@ pub struct DelayContext<'a> {
     pub roster: &'a Roster,
     /// The queues that have workers, but have had no task lately.
     pub unused_queues: Vec<&'a str>,
-    /// The queue and name of each active schedule.
-    pub schedules: Vec<(String, String)>,
+    /// Whether the caller may read a queue.
+    pub sees: &'a dyn Fn(&str) -> bool,
     pub now_ns: i64,
 }
 
@@ -134,16 +144,13 @@ impl DelayContext<'_> {
         let trend =
             trend(queue, self.now_ns).filter(|it| it.added_per_minute + it.finished_per_minute > 0);
         facts.extend(trend.map(|trend| format!("the backlog is {}", trend.text)));
-        let schedules = self
-            .schedules
-            .iter()
-            .filter(|(fed, _)| **fed == *queue.name);
-        let schedules = format_list(schedules.map(|(_, name)| &**name), "schedule");
-        facts.extend(
-            (!schedules.is_empty()).then(|| format!("it is fed by the schedule {schedules}")),
-        );
         facts.retain(|fact| !fact.is_empty());
-        let waited = durations::approximate(self.now_ns.saturating_sub(*since_ns));
+        // An approval that has waited for days must not inflate the delay of the other tasks.
+        let other_ns = blockers
+            .unintended_since_ns
+            .filter(|at_ns| self.now_ns - at_ns >= LATE_AFTER_NS);
+        let waited =
+            durations::approximate(self.now_ns.saturating_sub(other_ns.unwrap_or(*since_ns)));
         let text = escape_bidi(&format!(
             "{} is late by {waited}: {}",
             queue.name,
@@ -152,6 +159,7 @@ impl DelayContext<'_> {
         Delay {
             throttled_by: blockers.throttled_by(),
             paused_limit_tasks: blockers.paused_limit_tasks,
+            unintended_since_ns: blockers.unintended_since_ns,
             limits: blockers.limits,
             is_function_paused,
             text,
@@ -166,13 +174,25 @@ impl DelayContext<'_> {
         if let Some(overdue) = &workers.overdue {
             describe_overdue(overdue, self.roster.read_at)
         } else if waiting().any(|state| workers.states.contains(state)) {
-            describe_load(workers)
+            describe_load(workers) + &self.describe_occupant(workers)
         } else {
             let claimed = format_list(workers.states.iter().map(String::as_str), "state");
             format!(
                 "its tasks wait in the state {}, but its workers claim from {claimed}",
                 format_list(waiting(), "state")
             )
+        }
+    }
+
+    /// Names the function that occupies most slots, which may belong to another queue.
+    fn describe_occupant(&self, workers: &QueueWorkers) -> String {
+        let most = workers.running.iter().max_by_key(|(_, tasks)| **tasks);
+        match most.filter(|((queue, _), _)| workers.busy == workers.connected && (self.sees)(queue))
+        {
+            Some(((_, function), tasks)) => {
+                format!(", with {} of {function}", format_count(*tasks, "task"))
+            }
+            None => String::new(),
         }
     }
 

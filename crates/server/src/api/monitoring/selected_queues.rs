@@ -13,9 +13,8 @@ use crate::api::wire::status::to_status;
 use crate::blocking::SerialWorker;
 use crate::node::NodeError;
 use crate::now::Now;
+use crate::queue::read::intended_waits::IntendedWaits;
 use crate::queue::read::overview::{Overview, OverviewSnapshot, QueueSelection};
-use crate::queue::schedule;
-use crate::store::reserved;
 use crate::store::stats::Resolution;
 use crate::store::{StoreError, View};
 use crate::worker_roster::Roster;
@@ -49,24 +48,23 @@ pub async fn read(
         .map_err(to_status)?;
     let look = |view: &dyn View| {
         let overview = chosen.with_details(view, now_ns)?;
+        let intended = IntendedWaits::new(view);
         let holds = overview
             .queues
             .iter()
-            .map(|queue| Blockers::read(view, queue, now));
+            .map(|queue| Blockers::read(view, &intended, queue, now));
         let holds = holds.collect::<Result<Vec<_>, _>>()?;
-        let mut context = DelayContext {
-            roster,
-            unused_queues: Vec::new(),
-            schedules: Vec::new(),
-            now_ns,
-        };
-        if overview.queues.iter().any(|queue| queue.late.is_some()) {
-            context.unused_queues = unused_queues(view, roster, caller);
-            context.schedules = active_schedules(view, caller)?;
-        }
-        Ok::<_, StoreError>((overview, holds, context))
+        let is_late = overview.queues.iter().any(|queue| queue.late.is_some());
+        let unused = is_late.then(|| unused_queues(view, roster, caller));
+        Ok::<_, StoreError>((overview, holds, unused.unwrap_or_default()))
     };
-    let (overview, limits, context) = node.read(look).await.map_err(to_status)?;
+    let (overview, limits, unused_queues) = node.read(look).await.map_err(to_status)?;
+    let context = DelayContext {
+        roster,
+        unused_queues,
+        sees: &|queue| caller.has_role(READ, RoleScope::Queue(queue)),
+        now_ns,
+    };
     let delays = overview.queues.iter().zip(limits);
     let delays = delays
         .map(|(queue, limits)| context.explain(queue, limits))
@@ -91,17 +89,4 @@ fn unused_queues<'a>(view: &dyn View, roster: &'a Roster, caller: &Caller) -> Ve
             && caller.has_role(READ, RoleScope::Queue(queue))
     });
     unused.take(MAX_UNUSED_QUEUES).collect()
-}
-
-/// The queue and name of each schedule that is not paused, if the caller may read schedules.
-fn active_schedules(view: &dyn View, caller: &Caller) -> Result<Vec<(String, String)>, StoreError> {
-    let mut active = Vec::new();
-    if caller.has_role(READ, RoleScope::AllQueues) {
-        for (name, value) in view.documents().of_kind(reserved::SCHEDULES) {
-            let schedule = schedule::decode(value)?;
-            let task = schedule.task.filter(|_| !schedule.is_paused);
-            active.extend(task.map(|task| (task.queue, name.to_string())));
-        }
-    }
-    Ok(active)
 }

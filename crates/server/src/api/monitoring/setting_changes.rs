@@ -10,7 +10,8 @@ use crate::api::request::command_context::CommandContext;
 use crate::api::wire::status::to_status;
 use crate::proto::v1alpha1::*;
 use crate::queue::schedule;
-use crate::store::{StoreError, View};
+use crate::store::rows::group_key;
+use crate::store::{StoreError, View, limit_capacity};
 
 /// A larger previous value is omitted, since the audit trail is kept in memory.
 const MAX_VALUE_BYTES: usize = 300;
@@ -31,7 +32,9 @@ pub async fn set_queue(
         Ok((changed_fields(json!(old), &json!(request)), Vec::new()))
     })
     .await?;
-    settings::set(backend, request, context).await
+    let queue = request.queue.clone();
+    let read = |view: &dyn View| settings::current_settings(view, &queue);
+    count_if_changed(backend, read, settings::set(backend, request, context)).await
 }
 
 pub async fn set_limit(
@@ -40,6 +43,7 @@ pub async fn set_limit(
     mut context: CommandContext,
 ) -> Changed<GetLimitsResponse> {
     let new = request.limit.clone().unwrap_or_default();
+    let name = new.name.clone();
     record(backend, &mut context, |view| {
         let Some(old) = find_limit(view, &new.name) else {
             return Ok((Value::Null, new.queues));
@@ -61,7 +65,8 @@ pub async fn set_limit(
         Ok((previous, queues))
     })
     .await?;
-    limit_changes::set(backend, request, context).await
+    let read = |view: &dyn View| find_limit(view, &name);
+    count_if_changed(backend, read, limit_changes::set(backend, request, context)).await
 }
 
 pub async fn pause_limit(
@@ -76,7 +81,38 @@ pub async fn pause_limit(
         ))
     })
     .await?;
-    limit_changes::pause(backend, request, context).await
+    let (name, key) = (request.name.clone(), group_key::from_text(&request.key));
+    let read = |view: &dyn View| {
+        let limit = view.controls().limits().get(&name)?;
+        let state = limit_capacity::load_key_state(view, limit, &key).ok()?;
+        let of_key = limit_capacity::pause_of_key(limit, &state).cloned();
+        Some((limit.kept.pause.clone(), limit.kept.resumed, of_key))
+    };
+    count_if_changed(
+        backend,
+        read,
+        limit_changes::pause(backend, request, context),
+    )
+    .await
+}
+
+/// Makes a change, which counts as none if `read` returns the same afterwards. It then adds no annotation.
+async fn count_if_changed<T, S: PartialEq>(
+    backend: &Backend,
+    read: impl Fn(&dyn View) -> S,
+    change: impl Future<Output = Changed<T>>,
+) -> Changed<T> {
+    let read = || backend.node.read_local(|view| Ok(read(view))).ok();
+    let before = read();
+    let (response, count) = change.await?;
+    Ok((
+        response,
+        if before.is_some() && before == read() {
+            0
+        } else {
+            count
+        },
+    ))
 }
 
 pub async fn put_schedule(

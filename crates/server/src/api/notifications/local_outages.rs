@@ -1,79 +1,34 @@
-//! Incidents during which nothing may be written: a lost quorum and a full disk.
+//! Stores the incidents of this node's own problems.
 //!
-//! An affected node calls the webhook itself, and stores the incident as soon as it can. From then on, the leader sends
-//! the remaining notifications.
+//! If nothing may be written, the node calls the webhook itself, and stores the incident as soon as it can. Until then, it
+//! keeps the incident in a file, so that its resolution is also reported after a restart. The leader sends all other
+//! notifications.
 
+use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prost::Message;
 use tonic::Status;
 
+use super::node_problems::{Kind, NodeFiles};
 use super::{delivery, recorder};
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::incident_log::notices::{Event, Notice};
 use crate::incident_log::{Entry, IncidentLog, MINUTE_NS, message};
-use crate::node::health::Health;
-use crate::node::{Node, is_disk_almost_full};
-use crate::proto::cluster;
-use crate::proto::durable::NoticeState;
+use crate::proto::durable::{NoticeState, StoredIncident};
 use crate::proto::v1alpha1::{Incident, Task};
-use crate::version;
+use crate::{blocking, version};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a problem must last, which is longer than an election, and the interval between attempts to report it.
 const DELAY_NS: i64 = MINUTE_NS / 3;
 
-#[derive(Clone, Copy)]
-pub enum Kind {
-    Quorum,
-    Disk,
-}
-
-impl Kind {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Quorum => "quorum",
-            Self::Disk => "disk",
-        }
-    }
-
-    /// Describes the problem, if this node has it.
-    fn check(self, node: &Node) -> Option<String> {
-        let id = || node.status().id.id();
-        match self {
-            Self::Quorum => node
-                .quorum_problem()
-                .map(|why| format!("node {} has no quorum, and rejects calls: {why}", id())),
-            Self::Disk => node
-                .disk_rejects_submits()
-                .then(|| match node.health().get() {
-                    Health::Tight(why) | Health::ReadOnly(why) => {
-                        format!("on node {}, {why}", id())
-                    }
-                    _ => format!("on node {}, the disk is almost full", id()),
-                }),
-        }
-    }
-
-    /// Of the affected nodes that reach each other, only the first reports the problem.
-    fn is_left_to_peer(self, own: u64, nodes: &[cluster::Node]) -> bool {
-        nodes.iter().any(|peer| {
-            peer.id < own
-                && match self {
-                    Self::Quorum => {
-                        matches!(&*peer.role, "leader" | "follower" | "candidate")
-                            && !peer.refuses_writes.is_empty()
-                            && !peer.is_disk_stalled
-                    }
-                    Self::Disk => is_disk_almost_full(peer),
-                }
-        })
-    }
-}
-
 struct Watcher {
     backend: Arc<Backend>,
+    files: NodeFiles,
     kind: Kind,
     /// When the problem began; 0 if there is none.
     since_ns: i64,
@@ -84,17 +39,24 @@ struct Watcher {
     may_be_stored: bool,
 }
 
-pub async fn watch(backend: Arc<Backend>, kind: Kind) {
+pub async fn watch(backend: Arc<Backend>, files: NodeFiles, kind: Kind) {
     let mut watcher = Watcher {
         backend,
+        files,
         kind,
         since_ns: 0,
         next_attempt_ns: 0,
         unstored: None,
         may_be_stored: true,
     };
+    watcher.unstored = watcher.read_file().await.map(|entry| (entry, None));
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(if kind.prevents_writes() {
+            POLL_INTERVAL
+        } else {
+            4 * POLL_INTERVAL
+        })
+        .await;
         // Errors are expected during an outage, and the next check tries again.
         let _ = watcher.check().await;
     }
@@ -103,7 +65,7 @@ pub async fn watch(backend: Arc<Backend>, kind: Kind) {
 impl Watcher {
     async fn check(&mut self) -> Result<(), Status> {
         let now = self.backend.node.clock().now();
-        match self.kind.check(&self.backend.node) {
+        match self.kind.check(&self.backend, &self.files).await {
             Some(_) if self.since_ns == 0 => {
                 (self.since_ns, self.next_attempt_ns) = (now.wall_ns, now.steady_ns + DELAY_NS)
             }
@@ -138,7 +100,10 @@ impl Watcher {
         if self.kind.is_left_to_peer(node.status().id.id(), &nodes) {
             return Ok(());
         }
-        for absent in nodes.iter().filter(|peer| peer.role == "unreachable") {
+        for absent in nodes
+            .iter()
+            .filter(|peer| peer.role == "unreachable" && self.kind.prevents_writes())
+        {
             entry.text += &format!("; node {} is unreachable", absent.id);
         }
         entry.assign_id(now_ns);
@@ -156,10 +121,15 @@ impl Watcher {
                 let notice = Notice {
                     event: Event::Opened,
                     incident: entry.incident.clone(),
+                    still_dead: 0,
                 };
-                delivery::direct_task(message::for_notices(&[notice], &webhook.dashboard))
+                delivery::direct_task(message::for_notices(
+                    &[notice],
+                    webhook.format(),
+                    &webhook.dashboard,
+                ))
             });
-        self.unstored = Some((entry, task));
+        self.unstored = Some((entry, task.filter(|_| self.kind.prevents_writes())));
         Ok(())
     }
 
@@ -179,10 +149,29 @@ impl Watcher {
             && entry.state.notice() == NoticeState::Due
         {
             match webhook.send(task).await {
-                Ok(()) => entry.state.set_notice(NoticeState::Opened),
+                Ok(()) => {
+                    entry.state.set_notice(NoticeState::Opened);
+                    let (bytes, path) = (entry.encode().encode_to_vec(), self.path());
+                    // A full disk may reject even this.
+                    _ = blocking::run(move || fs::write(path, bytes)).await;
+                }
                 Err(error) => tracing::warn!("cannot deliver a notification: {}", error.message),
             }
         }
+    }
+
+    fn path(&self) -> PathBuf {
+        self.files
+            .state_dir
+            .join(format!("{}-incident", self.kind.name()))
+    }
+
+    async fn read_file(&self) -> Option<Entry> {
+        self.backend.webhook.as_ref()?;
+        let path = self.path();
+        let bytes = blocking::run(move || fs::read(path)).await.ok()?.ok()?;
+        let entry = Entry::decode(StoredIncident::decode(&*bytes).ok()?).ok()?;
+        (entry.state.key == self.entry(String::new()).state.key).then_some(entry)
     }
 
     /// Stores the incident with this end, which is 0 while it lasts.
@@ -217,6 +206,10 @@ impl Watcher {
             own.until = until_ns;
         }
         recorder::store(node, &log, None).await?;
+        if self.unstored.is_some() && self.backend.webhook.is_some() {
+            let path = self.path();
+            _ = blocking::run(move || fs::remove_file(path)).await;
+        }
         (self.unstored, self.may_be_stored) = (None, until_ns == 0);
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 mod delivery;
 mod local_outages;
+mod node_problems;
 mod recorder;
 
 use std::sync::Arc;
@@ -13,12 +14,14 @@ use super::request::origin::CallOrigin;
 use crate::background;
 use crate::incident_log::message;
 use crate::proto::cluster::{TestNotificationRequest, TestNotificationResponse};
+use node_problems::Kind;
+pub use node_problems::NodeFiles;
 
 /// Starts the background work, which runs until the process exits.
-pub fn start(backend: &Arc<Backend>) {
+pub fn start(backend: &Arc<Backend>, files: NodeFiles) {
     background::spawn(recorder::run(backend.clone()));
-    for kind in [local_outages::Kind::Quorum, local_outages::Kind::Disk] {
-        background::spawn(local_outages::watch(backend.clone(), kind));
+    for kind in [Kind::Quorum, Kind::Disk, Kind::Certificate, Kind::Config] {
+        background::spawn(local_outages::watch(backend.clone(), files.clone(), kind));
     }
     if let Some(webhook) = &backend.webhook {
         background::spawn(delivery::run(backend.clone(), webhook.clone()));
@@ -40,7 +43,11 @@ pub async fn send_test(
             "node {node_id} has no webhook; start all nodes with --notify-url or --notify-url-file"
         )));
     };
-    let task = delivery::direct_task(message::for_test(node_id, &webhook.dashboard));
+    let task = delivery::direct_task(message::for_test(
+        node_id,
+        webhook.format(),
+        &webhook.dashboard,
+    ));
     match webhook.send(&task).await {
         Ok(()) => Ok((TestNotificationResponse { node_id }, 1)),
         Err(error) => Err(Status::failed_precondition(format!(

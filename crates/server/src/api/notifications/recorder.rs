@@ -33,6 +33,7 @@ pub async fn run(backend: Arc<Backend>) {
         {
             last_ns = Some(now_ns);
             let result = round(&backend, &caller).await;
+            metrics::counter!("corndogs_incident_checks_total").increment(result.is_ok().into());
             failures = if result.is_ok() { 0 } else { failures + 1 };
             // A single round also fails in every failover.
             if let (Err(status), 3) = (result, failures) {
@@ -61,16 +62,22 @@ async fn round(backend: &Backend, caller: &Arc<Caller>) -> Result<(), Status> {
     if let Some(webhook) = &backend.webhook {
         notices::mark_due(&mut log, now.wall_ns);
         let mut notified = log.clone();
-        let notices = notices::take(&mut notified, now.wall_ns);
+        let mut notices = notices::take(&mut notified, now.wall_ns);
         if !notices.is_empty()
             && node
                 .read_local(pending_message)
                 .map_err(to_status)?
                 .is_none()
         {
+            node.read_local(|view| {
+                notices::count_dead(view, &mut notices);
+                Ok(())
+            })
+            .map_err(to_status)?;
             let task = delivery::new_task(backend)?;
             notified.header.message_uuid = task.uuid.clone();
-            notified.header.message = message::for_notices(&notices, &webhook.dashboard);
+            notified.header.message =
+                message::for_notices(&notices, webhook.format(), &webhook.dashboard);
             match store(node, &notified, Some(task)).await {
                 Ok(()) => return Ok(()),
                 Err(status) => {

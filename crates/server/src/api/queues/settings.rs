@@ -122,6 +122,11 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
     validate_pause_for("pause_for", request.pause_for, request.paused())?;
     let payload_retention = request.payload_retention();
     validate::range("payload_retention", -1..=MAX_LIMIT, payload_retention)?;
+    validate::range(
+        "acceptable_wait",
+        -1..=validate::MAX_RETRY_S,
+        request.acceptable_wait(),
+    )?;
     if let Some(reason) = &request.pause_reason {
         validate::name("pause_reason", reason)?;
     }
@@ -161,6 +166,7 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
         order_by: parse_order_by(request.order_by)?,
         dead_stops_order: request.dead_stops_order,
         has_due_order: request.due_order,
+        acceptable_wait_s: request.acceptable_wait,
         rate_limit: request.rate_limit.map(parse_rate).transpose()?,
         pause_function: request.pause_function.map(parse_pause).transpose()?,
     })
@@ -322,6 +328,7 @@ pub(crate) fn settings_to_proto(
         order_by: kept.order_by.clone(),
         dead_stops_order: kept.dead_stops_order,
         due_order: kept.has_due_order,
+        acceptable_wait: kept.acceptable_wait_s,
         paused_until: pause_end(kept.paused_until_ns),
         paused_functions: functions.collect(),
         pause_reason: kept.pause_reason.clone(),

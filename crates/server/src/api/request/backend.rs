@@ -13,6 +13,7 @@ use crate::api::convert::responses;
 use crate::api::convert::translator::Translator;
 use crate::api::wire::reason::Reason;
 use crate::api::wire::status::{to_status, unexpected_outcome};
+use crate::config::Config;
 use crate::failure_counts::FailureCounter;
 use crate::incident_log::Webhook;
 use crate::node::Node;
@@ -44,26 +45,23 @@ pub struct Backend {
     pub roster: RosterCache,
     /// The recipient of notifications.
     pub webhook: Option<Webhook>,
+    /// The wait that causes a notification, unless the queue has its own; `None` means any wait is acceptable.
+    pub acceptable_wait: Option<Duration>,
 }
 
 impl Backend {
     /// Creates a backend for the authorizer's node.
-    pub fn new(
-        permits: Arc<Authorizer>,
-        translator: Translator,
-        idempotency_window: Duration,
-        archive_retention: Option<Duration>,
-        webhook: Option<Webhook>,
-    ) -> Self {
+    pub fn new(permits: Arc<Authorizer>, translator: Translator, config: &Config) -> Self {
         Self {
             tally: FailureCounter::start(&permits.node),
             roster: RosterCache::default(),
             node: permits.node.clone(),
             permits,
             translator,
-            idempotency_window,
-            archive_retention,
-            webhook,
+            idempotency_window: config.idempotency_window,
+            archive_retention: config.archive_retention,
+            webhook: Webhook::of(config),
+            acceptable_wait: config.acceptable_wait,
             lists: Semaphore::new(MAX_CONCURRENT_LISTS),
         }
     }

@@ -62,6 +62,10 @@ pub fn describe_all() {
         "corndogs_wait_empty_turns_total",
         "Times that a waiting claim was notified of a task that another claim took first"
     );
+    describe_counter!(
+        "corndogs_incident_checks_total",
+        "Completed checks for incidents, which one node of the cluster runs every few seconds"
+    );
     describe_gauge!("corndogs_worker_streams", "Open worker streams");
     describe_counter!(
         "corndogs_spans_sent_total",

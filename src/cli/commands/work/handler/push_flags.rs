@@ -73,6 +73,7 @@ impl PushFlags {
             header_file: self.header_file,
             secret_file: self.secret_file,
             retry_on: self.retry_on,
+            uses_proxy: false,
             timeout: timeout.unwrap_or(DEFAULT_TIMEOUT),
         });
         Ok(Some(Push {

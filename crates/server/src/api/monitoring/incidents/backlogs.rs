@@ -1,4 +1,7 @@
-//! Combines the incidents of backlogs with those that cause them.
+//! Compares backlogs with their acceptable waits, and combines their incidents with those that cause them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tonic::Status;
 
@@ -7,26 +10,86 @@ use crate::api::convert::formatting;
 use crate::api::monitoring::delay_message::{Delay, estimate_drain_time};
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
-use crate::incident_log::{DAY_NS, Entry};
+use crate::incident_log::{Entry, Part};
 use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::Incident;
+use crate::queue::read::delay_analysis::LATE_AFTER_NS;
 use crate::queue::read::largest_group;
 use crate::queue::read::overview::QueueSummary;
+use crate::store::View;
 use crate::worker_roster::Roster;
 
 /// The maximum number of late queues that are sampled for their most common metadata value.
 const MAX_SAMPLED_QUEUES: usize = 5;
-/// Workers need this many minutes to show that they are draining a burst.
-const TREND_MINUTES: i64 = 4;
-/// Behind long tasks, a backlog appears steady although it is being drained.
-const STEADY_MINUTES: i64 = 60;
-/// A backlog that will be drained within this time needs no notification.
-const MAX_DRAIN_NS: i64 = DAY_NS / 4;
 
-/// Adds incidents for paused and late queues. The backlog of a queue with ongoing failures is part of that incident.
+/// How long the tasks of each queue may wait.
+pub struct AcceptableWaits {
+    default_ns: Option<i64>,
+    /// The settings in seconds, of the queues that have one.
+    queues: BTreeMap<String, i64>,
+}
+
+impl AcceptableWaits {
+    pub fn read(view: &dyn View, default: Option<Duration>) -> Self {
+        let settings = view
+            .controls()
+            .iter()
+            .map(|(queue, control)| (queue, control.settings.acceptable_wait_s));
+        let settings = settings.filter(|(_, seconds)| *seconds != 0);
+        Self {
+            default_ns: default.map(|wait| i64::try_from(wait.as_nanos()).unwrap_or(i64::MAX)),
+            queues: settings
+                .map(|(queue, seconds)| (queue.to_string(), seconds))
+                .collect(),
+        }
+    }
+
+    /// `None` if any wait is acceptable.
+    pub fn of(&self, queue: &str) -> Option<i64> {
+        match self.queues.get(queue) {
+            Some(seconds) => (*seconds > 0).then(|| seconds * 1_000_000_000),
+            None => self.default_ns,
+        }
+    }
+
+    /// The longest wait that counts: any wait if the queue has its own setting, and otherwise only an unintended one.
+    fn waited_ns(&self, queue: &QueueSummary, delay: &Delay, now_ns: i64) -> Option<i64> {
+        let since_ns = match self.queues.get(&*queue.name) {
+            Some(..=0) => None,
+            Some(_) => queue.waiting_since_ns,
+            None if is_throttled_on_purpose(queue, delay) => None,
+            None => delay.unintended_since_ns,
+        };
+        since_ns.map(|since_ns| now_ns - since_ns)
+    }
+}
+
+/// Whether the tasks wait for a rate limit or quota that is working, or for the end of an operator's timed pause.
+fn is_throttled_on_purpose(queue: &QueueSummary, delay: &Delay) -> bool {
+    let claimed = queue.activity.lately.claimed;
+    let is_rate_limited = !delay.limits.is_empty()
+        && (delay.throttled_by.is_some() || claimed > 0)
+        && delay
+            .limits
+            .iter()
+            .all(|it| it.limit.kept.per_s > 0 && !it.is_paused && it.oversized.is_none());
+    match &queue.settings {
+        Some(settings) if settings.is_paused => settings.paused_until_ns != 0,
+        Some(settings) if delay.is_function_paused => settings
+            .paused_functions
+            .values()
+            .all(|it| it.until_ns != 0),
+        // The claims of five minutes have reached half of the limit.
+        Some(settings) if (1..=claimed / 150).contains(&settings.max_claims_per_s) => true,
+        _ => is_rate_limited,
+    }
+}
+
+/// Adds incidents for paused and late queues. A minor backlog of a queue with ongoing failures is part of that incident.
 pub fn add(
     incidents: &mut Vec<Entry>,
     queues: &[(&QueueSummary, &Delay)],
+    (acceptable, stored): (&AcceptableWaits, &[Entry]),
     roster: &Roster,
     now_ns: i64,
 ) {
@@ -45,28 +108,43 @@ pub fn add(
         else {
             continue;
         };
-        let is_late = backlog.kind == "late";
-        if is_late && roster.queues.contains_key(&*queue.name) {
-            let is_draining = (1..now_ns + MAX_DRAIN_NS).contains(&backlog.done_at);
-            let is_busy = queue.tasks.in_flight > 0 && queue.activity.trend().growth() == 0;
-            backlog.notify_after = (!is_draining).then_some(if is_busy {
-                STEADY_MINUTES
-            } else {
-                TREND_MINUTES
-            });
-        }
-        let failing = incidents.iter_mut().find(|one| {
-            is_late
-                && one.state.episodes.iter().any(|it| !it.has_ended)
-                && one.queues.iter().any(|name| **name == *queue.name)
-        });
-        match failing {
-            Some(failing) => {
-                failing.notify_after = failing.notify_after.or(backlog.notify_after);
-                failing.is_tentative = false;
+        let (limit_ns, waited_ns) = (
+            acceptable.of(&queue.name),
+            acceptable.waited_ns(queue, delay, now_ns),
+        );
+        let exceeds = |divisor: i64| {
+            limit_ns
+                .zip(waited_ns)
+                .is_some_and(|(limit, waited)| waited > limit / divisor)
+        };
+        let is_reported = stored
+            .iter()
+            .any(|old| old.is_open() && old.awaits_notice() && old.state.key == backlog.state.key);
+        if backlog.kind == "late" {
+            let is_failing = |one: &Entry| {
+                one.state.episodes.iter().any(|it| !it.has_ended)
+                    && one.queues.iter().any(|name| **name == *queue.name)
+            };
+            let is_listed = match is_reported {
+                // It has caught up once its wait has fallen to half of the acceptable one.
+                true => exceeds(2),
+                false => {
+                    exceeds(1)
+                        || waited_ns >= Some(LATE_AFTER_NS) && !incidents.iter().any(is_failing)
+                }
+            };
+            if !is_listed {
+                continue;
             }
-            None => incidents.push(backlog),
+            if roster.is_complete() && !roster.queues.contains_key(&*queue.name) {
+                let name = "waiting without a worker".to_owned();
+                backlog.parts.push(Part {
+                    name,
+                    tasks: queue.tasks.waiting,
+                });
+            }
         }
+        incidents.push(backlog.serious_if(exceeds(1)));
     }
 }
 
@@ -107,6 +185,7 @@ pub fn add_full_queues(incidents: &mut Vec<Entry>, full: Vec<Episode>, mut skipp
             let why = late.text.split_once(": ").map_or("", |(_, why)| why);
             one.text = format!("{}: {why}", one.text);
             one.done_at = late.done_at;
+            one.absorb(late);
         }
         if !lost.is_empty() {
             let schedules =

@@ -1,6 +1,7 @@
-//! The incident for values that were lost to disk corruption.
+//! The incidents for values that were lost to disk corruption, and for failed backups.
 
 use crate::api::convert::formatting::format_count;
+use crate::node::LastBackup;
 use crate::proto::v1alpha1::Incident;
 use crate::queue::maintenance::lost_values;
 use crate::store::{StoreError, View};
@@ -24,4 +25,17 @@ pub fn incident(
         until: if is_ongoing { 0 } else { period.last_ns },
         ..Incident::default()
     }))
+}
+
+pub fn backup_incident(last: LastBackup) -> Option<Incident> {
+    let failed = match last.failures_since {
+        0 => return None,
+        1 => "the last backup has".to_owned(),
+        count => format!("the last {count} backups have"),
+    };
+    Some(Incident {
+        kind: "backup".to_owned(),
+        text: format!("{failed} failed: {:.200}", last.last_failure),
+        ..Incident::default()
+    })
 }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::deaths;
+use super::failing_tasks::{self, DEAD_PART};
 use super::failures::{MAX_CAUSES, MAX_QUEUES};
 use crate::api::convert::formatting::{format_count, format_list, quote};
 use crate::api::convert::responses::saturating_i64;
@@ -21,7 +21,7 @@ pub fn incident(
     now_ns: i64,
 ) -> Option<Entry> {
     let covered = coverage(observed.iter().chain(stored), now_ns);
-    // Tasks that were reported here stay here, or they would be reported as resolved.
+    // A reported incident keeps its queues, or their dead tasks would be reported as resolved.
     let reported = stored
         .iter()
         .find(|one| one.kind == "dead" && one.awaits_notice());
@@ -31,18 +31,16 @@ pub fn incident(
     for (cause, groups) in table.causes() {
         let mut dead = 0;
         for (queue, group) in groups {
-            let is_covered = || {
-                [Some(&**cause), None]
-                    .iter()
-                    .any(|cause| covered.get(&(*cause, &**queue)) >= Some(&group.last_death_ns))
-            };
+            let is_covered = [Some(&**cause), None]
+                .iter()
+                .any(|cause| covered.get(&(*cause, &**queue)) >= Some(&group.last_death_ns));
             let is_reported =
-                || reported.is_some_and(|one| one.has_reported(&deaths::describe(cause, queue)));
-            if group.dead > 0 && sees(queue) && (!is_covered() || is_reported()) {
+                || reported.is_some_and(|one| one.queues.iter().any(|it| **it == **queue));
+            if group.dead > 0 && sees(queue) && (!is_covered || is_reported()) {
                 *queues.entry(queue).or_default() += group.dead;
                 dead += group.dead;
                 since = since.min(group.first_ns);
-                ours.push((&**cause, &**queue, group));
+                ours.extend((!is_covered).then_some((&**cause, queue, group)));
             }
         }
         causes.extend((dead > 0).then_some((dead, cause)));
@@ -80,10 +78,11 @@ pub fn incident(
             .collect(),
         ..Incident::default()
     };
-    let recent_deaths = deaths::recent(ours, now_ns);
+    let mut parts = failing_tasks::parts(&ours, now_ns);
+    parts.retain(|part| part.name.starts_with(DEAD_PART));
     Some(Entry {
-        notify_after: (!recent_deaths.is_empty()).then_some(0),
-        recent_deaths,
+        notify_after: (!parts.is_empty()).then_some(0),
+        parts,
         ..Entry::from(incident)
     })
 }

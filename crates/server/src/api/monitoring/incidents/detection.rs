@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use tonic::Status;
 
+use super::backlogs::AcceptableWaits;
 use super::failures::{self, FailureAnalysis};
 use super::{
-    backlogs, data_loss, dead_tasks, failing_labels, records, schedules, stalls, visibility,
-    workers,
+    backlogs, data_loss, dead_tasks, expiries, failing_tasks, records, schedules, stalls,
+    visibility, workers,
 };
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::formatting;
@@ -69,13 +70,14 @@ pub async fn current_log(
     let was_examined = |one: &Entry| match &*one.kind {
         "node" => has_nodes,
         // Each member resolves its own.
-        "disk" | "quorum" => !members
+        "disk" | "quorum" | "certificate" | "config" => !members
             .iter()
             .any(|member| member.id.id().to_string() == one.subject),
         "failing" | "dead" | "poison" | "stuck" => percent == 100,
         _ => true,
     };
     log.update(observed, was_examined, now.wall_ns);
+    log.has_all_failures = percent == 100;
     Ok((log, percent))
 }
 
@@ -118,9 +120,13 @@ impl Detector<'_> {
         episodes.failing.retain(|one| sees(&one.queue));
         episodes.full.retain(|one| sees(&one.queue));
         let (mut found, percent) = self.failures(&episodes.failing).await?;
-        self.add_backlogs(&mut found).await?;
+        let acceptable = self
+            .read(|view| Ok(AcceptableWaits::read(view, self.backend.acceptable_wait)))
+            .await?;
+        self.add_backlogs(&mut found, &acceptable).await?;
+        let applies = |queue: &str| sees(queue) && acceptable.of(queue).is_some();
         let mut others = self
-            .failing_labels(&[known.failing, episodes.failing].concat())
+            .read(|view| expiries::incidents(view, self.stored, &applies, now_ns))
             .await?;
         let mut skipped = Vec::new();
         if self.caller.has_role(READ, RoleScope::AllQueues) {
@@ -134,6 +140,12 @@ impl Detector<'_> {
             );
             let archive = self.backend.node.archive_stats().map_err(to_status)?;
             others.extend(archive_status::retention_incident(&archive));
+            others.extend(
+                self.backend
+                    .node
+                    .last_backup()
+                    .and_then(data_loss::backup_incident),
+            );
             found.extend(self.read(|view| webhook_incident(view, now_ns)).await?);
         }
         backlogs::add_full_queues(&mut found, episodes.full, skipped);
@@ -148,13 +160,13 @@ impl Detector<'_> {
             .await
             .map_err(to_status)?;
         orphans.retain(|(task, _)| sees(&task.queue));
-        others.extend(stalls::missing_worker_incidents(&orphans));
+        found.extend(stalls::missing_worker_incidents(&orphans));
         others.extend(
             records::incidents(&self.backend.node, &sees, now_ns - DAY_NS, now_ns)
                 .map_err(to_status)?,
         );
         found.extend(others.into_iter().map(Entry::from));
-        workers::add_hung(&mut found, self.roster, &sees);
+        workers::add_hung(&mut found, self.roster, &acceptable, &sees);
         let holds = self
             .read(|view| Ok(workers::hold_incidents(view, self.now, &sees)))
             .await?;
@@ -188,6 +200,7 @@ impl Detector<'_> {
                 &sees,
                 now_ns,
             ));
+            found.extend(failing_tasks::incidents(table, &found, &sees, now_ns));
             let poison = table
                 .poison
                 .values()
@@ -211,7 +224,11 @@ impl Detector<'_> {
         Ok((found, percent))
     }
 
-    async fn add_backlogs(&self, found: &mut Vec<Entry>) -> Result<(), Status> {
+    async fn add_backlogs(
+        &self,
+        found: &mut Vec<Entry>,
+        acceptable: &AcceptableWaits,
+    ) -> Result<(), Status> {
         let now_ns = self.now.wall_ns;
         // An incident would appear resolved if larger queues displaced its own.
         let open = self.stored.iter().filter(|one| {
@@ -243,26 +260,14 @@ impl Detector<'_> {
             .zip(&delays)
             .filter(|(queue, _)| self.sees(&queue.name))
             .collect();
-        backlogs::add(found, &queues, self.roster, now_ns);
+        backlogs::add(
+            found,
+            &queues,
+            (acceptable, self.stored),
+            self.roster,
+            now_ns,
+        );
         backlogs::add_largest_groups(self.backend, found)
-    }
-
-    async fn failing_labels(&self, episodes: &[Episode]) -> Result<Vec<Incident>, Status> {
-        let (tally, sees) = (&self.backend.tally, |queue: &str| self.sees(queue));
-        let queues = tally.read(|table| {
-            failing_labels::select(table, episodes, &sees, self.now.wall_ns - DAY_NS)
-        });
-        let mut queues = queues.await.map_err(to_status)?;
-        for queue in &mut queues {
-            self.read(|view| queue.sample_successes(view)).await?;
-        }
-        let incidents = tally.read(|table| {
-            queues
-                .iter()
-                .filter_map(|queue| queue.incident(table))
-                .collect()
-        });
-        incidents.await.map_err(to_status)
     }
 }
 

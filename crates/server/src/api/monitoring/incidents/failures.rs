@@ -5,12 +5,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::{deaths, episode_causes, failure_message};
+use super::{episode_causes, failing_tasks, failure_message};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::live_causes;
 use crate::failure_counts::{CauseGroup, FailureTable};
 use crate::incident_log::{DAY_NS, Entry, MINUTE_NS};
-use crate::proto::durable::{Episode, EpisodeCounts};
+use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::{Cause, Incident};
 use crate::queue::read::incidents::{LastSuccesses, sum};
 use crate::store::rows::Name;
@@ -25,7 +25,7 @@ pub const MAX_QUEUES: usize = 100;
 /// An episode that starts within this time after the end of another can be merged with it.
 const MERGE_GAP_NS: i64 = 3 * MINUTE_NS;
 /// Fewer failed attempts may be ordinary retries in a quiet queue.
-const MIN_SERIOUS_FAILURES: u64 = 5;
+pub const MIN_SERIOUS_FAILURES: u64 = 5;
 
 /// The inputs for analyzing the queues' failures.
 pub struct FailureAnalysis<'a> {
@@ -124,19 +124,21 @@ impl FailureAnalysis<'_> {
         episode_causes::combine_ended(&mut group.episodes);
         let (mut incident, queues) = summarize(&group.episodes);
         let has_stopped = incident.until != 0;
-        if group.is_unresolved {
-            incident.until = 0;
-        }
         let causes = failures_by_cause(&group.episodes);
         let mut named = Vec::new();
         for (cause, _) in &causes {
             named.extend(
                 self.cause_groups(&queues, cause)
                     .into_iter()
-                    .map(|(queue, group)| (*cause, &**queue, group)),
+                    .map(|(queue, group)| (*cause, queue, group)),
             );
         }
         let live: Vec<_> = named.iter().map(|(.., group)| *group).collect();
+        let is_persistent = live.iter().any(|it| it.persistent > 0);
+        // An episode that was never stored may be old, and its tasks then get their own incident.
+        if group.is_unresolved || is_persistent && group.stored.is_some() {
+            incident.until = 0;
+        }
         let dead = incident
             .dead
             .min(saturating_i64(live.iter().map(|it| it.dead).sum()));
@@ -154,7 +156,9 @@ impl FailureAnalysis<'_> {
         }
         incident.id = group.stored.map(|old| old.id.clone()).unwrap_or_default();
         let total = sum(group.episodes.iter().flat_map(|one| &one.total));
-        let is_serious = !none_left && group.episodes.iter().any(is_beyond_retries);
+        let failing: u64 = live.iter().map(|it| it.retried - it.requested).sum();
+        let is_serious = is_persistent
+            || failing >= MIN_SERIOUS_FAILURES && group.episodes.iter().any(is_widespread);
         let mut entry =
             Entry::from(incident).with_key_suffix(causes.first().map_or("", |(cause, _)| cause));
         entry.notify_after = if dead > 0 {
@@ -162,8 +166,11 @@ impl FailureAnalysis<'_> {
         } else {
             entry.notify_after.filter(|_| is_serious)
         };
-        entry.recent_deaths = deaths::recent(named, self.now_ns);
-        entry.is_tentative = !has_stopped && total.dead == 0 && total.failed < MIN_SERIOUS_FAILURES;
+        entry.parts = failing_tasks::parts(&named, self.now_ns);
+        entry.is_tentative = !has_stopped
+            && !is_persistent
+            && total.dead == 0
+            && total.failed < MIN_SERIOUS_FAILURES;
         (entry.state.episodes, entry.state.affected) = (group.episodes, affected);
         entry
     }
@@ -186,8 +193,8 @@ impl FailureAnalysis<'_> {
     }
 }
 
-/// Whether a third of the attempts fail, or the retries fail too.
-fn is_beyond_retries(episode: &Episode) -> bool {
+/// Whether a third of the attempts fail.
+fn is_widespread(episode: &Episode) -> bool {
     let counts = sum(&episode.total);
     // A deployment that kills a worker makes its leases expire together.
     let is_brief = episode.until_ns - episode.since_ns <= 2 * MINUTE_NS;
@@ -195,7 +202,7 @@ fn is_beyond_retries(episode: &Episode) -> bool {
         .failed
         .saturating_sub(if is_brief { counts.timed_out } else { 0 })
         >= MIN_SERIOUS_FAILURES
-        && (counts.failed * 2 >= counts.succeeded || counts.failed >= counts.first_failed * 2)
+        && counts.failed * 2 >= counts.succeeded
 }
 
 /// Describes whom the failures affected, if this node has counted exactly those, or the stored description still holds.
@@ -239,18 +246,10 @@ fn sum_by_name<'a>(counts: impl Iterator<Item = (&'a str, u64)>) -> Vec<(&'a str
 /// The incident as far as its episodes determine it, without a text, and all its queues.
 pub fn summarize(episodes: &[Episode]) -> (Incident, Vec<&str>) {
     let total = sum(episodes.iter().flat_map(|one| &one.total));
-    // Before cluster version 4, only failed attempts are counted, not tasks.
-    let count = |it: EpisodeCounts| {
-        if total.first_failed == 0 {
-            it.failed
-        } else {
-            it.first_failed
-        }
-    };
     let queues = sum_by_name(episodes.iter().map(|one| {
         (
             &*one.queue,
-            count(sum(&one.total)).saturating_sub(one.repeats),
+            sum(&one.total).first_failed.saturating_sub(one.repeats),
         )
     }));
     let repeats: u64 = episodes.iter().map(|one| one.repeats).sum();

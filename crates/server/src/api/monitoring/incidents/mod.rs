@@ -3,10 +3,10 @@
 mod backlogs;
 mod data_loss;
 mod dead_tasks;
-mod deaths;
 pub mod detection;
 mod episode_causes;
-mod failing_labels;
+mod expiries;
+mod failing_tasks;
 mod failure_message;
 mod failures;
 mod records;

@@ -9,13 +9,13 @@ use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::delay_message::{Delay, estimate_drain_time};
 use crate::api::monitoring::status_messages;
 use crate::failure_counts::OrphanedTask;
+use crate::incident_log::Entry;
 use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::Incident;
 use crate::queue::read::overview::QueueSummary;
 use crate::store::rows::Task;
 
-/// The incident for a queue that is paused, late, or blocked by a paused limit; `None` if its tasks are only being
-/// throttled normally.
+/// The incident for a queue that is paused, late, or blocked by a paused limit.
 pub fn backlog_incident(queue: &QueueSummary, delay: &Delay, now_ns: i64) -> Option<Incident> {
     let name = queue.name.to_string();
     let tasks = queue.tasks.waiting;
@@ -56,11 +56,6 @@ pub fn backlog_incident(queue: &QueueSummary, delay: &Delay, now_ns: i64) -> Opt
             tasks: saturating_i64(tasks),
             ..incident("paused", text, since_ns)
         });
-    }
-    // Limits are working as intended as long as tasks are being claimed and the backlog is not growing.
-    let goes_on = queue.activity.lately.claimed > 0 && !queue.needs.contains(&"growing");
-    if !holds.is_empty() && goes_on && holds.iter().all(|hold| hold.oversized.is_none()) {
-        return None;
     }
     let text = delay.text.clone();
     Some(Incident {
@@ -103,7 +98,8 @@ pub fn full_queue_incident(episode: &Episode) -> Incident {
 }
 
 /// The incidents for missing workers that still hold tasks.
-pub fn missing_worker_incidents(missed: &[OrphanedTask]) -> Vec<Incident> {
+/// They are minor unless a lease never ends.
+pub fn missing_worker_incidents(missed: &[OrphanedTask]) -> Vec<Entry> {
     let mut workers: BTreeMap<&str, Vec<&OrphanedTask>> = BTreeMap::new();
     for one in missed {
         workers.entry(&one.0.worker).or_default().push(one);
@@ -122,7 +118,7 @@ pub fn missing_worker_incidents(missed: &[OrphanedTask]) -> Vec<Incident> {
             worker => format!("worker {worker}"),
         };
         let tasks = held.len() as u64;
-        Incident {
+        let incident = Incident {
             kind: "vanished".to_owned(),
             text: format!(
                 "{who} is missing and still holds {} in {}{run}",
@@ -138,7 +134,8 @@ pub fn missing_worker_incidents(missed: &[OrphanedTask]) -> Vec<Incident> {
             queues: queues.iter().map(|queue| (*queue).to_owned()).collect(),
             subject: worker.to_owned(),
             ..Incident::default()
-        }
+        };
+        Entry::from(incident).serious_if(held.iter().any(|(task, _)| task.timeout_s <= 0))
     });
     told.collect()
 }

@@ -28,7 +28,7 @@ pub fn restrict(entries: &mut Vec<Entry>, caller: &Caller, now_ns: i64) {
                     .unwrap_or_default();
                 sees_all
             }
-            "failing" | "slower" | "poison" | "vanished" => sees_all,
+            "failing" | "slower" | "poison" | "vanished" | "expired" => sees_all,
             // The details of its causes cover all queues.
             "dead" => {
                 one.causes.clear();

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use corndogs_clock::durations;
 
+use super::backlogs::AcceptableWaits;
 use crate::api::convert::formatting::{format_count, format_list};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::delay_message;
@@ -64,8 +65,14 @@ pub fn hold_incidents(view: &dyn View, now: Now, sees: &dyn Fn(&str) -> bool) ->
     incidents.collect()
 }
 
-/// Adds an incident for each queue with overdue tasks. It replaces the incident of the backlog that those cause.
-pub fn add_hung(incidents: &mut Vec<Entry>, roster: &Roster, sees: &dyn Fn(&str) -> bool) {
+/// Adds an incident for each queue with overdue tasks. It replaces the incident of the backlog that those cause, and is
+/// minor until a task has been held for the queue's acceptable wait.
+pub fn add_hung(
+    incidents: &mut Vec<Entry>,
+    roster: &Roster,
+    acceptable: &AcceptableWaits,
+    sees: &dyn Fn(&str) -> bool,
+) {
     for (queue, workers) in roster.queues.iter().filter(|(queue, _)| sees(queue)) {
         let Some(overdue) = &workers.overdue else {
             continue;
@@ -81,15 +88,25 @@ pub fn add_hung(incidents: &mut Vec<Entry>, roster: &Roster, sees: &dyn Fn(&str)
             one.kind == "late" && one.queues.contains(queue) && one.text.contains(&text)
         };
         let backlog = incidents.extract_if(.., is_backlog).next();
-        incidents.push(Entry::from(Incident {
+        let hung = Entry::from(Incident {
             kind: "hung".to_owned(),
             since: overdue.longest.claim_time,
             tasks: saturating_i64(overdue.tasks) + backlog.as_ref().map_or(0, |late| late.tasks),
-            text: backlog.map_or_else(|| format!("{queue}: {text}"), |late| late.incident.text),
+            text: backlog
+                .as_ref()
+                .map_or_else(|| format!("{queue}: {text}"), |late| late.text.clone()),
             queues: vec![queue.clone()],
             subject: overdue.worker.clone(),
             ..Incident::default()
-        }));
+        });
+        let held_ns = roster.read_at - overdue.longest.claim_time;
+        let mut hung = hung.serious_if(
+            acceptable
+                .of(queue)
+                .is_some_and(|limit_ns| held_ns > limit_ns),
+        );
+        backlog.into_iter().for_each(|late| hung.absorb(late));
+        incidents.push(hung);
     }
 }
 

@@ -31,6 +31,7 @@ const LIMITS = [
   ["deadRetention", "Dead task retention (seconds)", "indefinite"],
   ["retention", "Archive retention (seconds)", "server default"],
   ["payloadRetention", "Payload retention (seconds; -1 for off)", "server default"],
+  ["acceptableWait", "Acceptable wait before a notification (seconds; -1 for off)", "server default"],
   ["defaultTimeout", "Task timeout: a lease, not a time limit (seconds)", "server default"],
   ["defaultClaimTimeout", "Lease duration (seconds)", "server default"],
   ["defaultMaxAttempts", "Maximum attempts", "set per task"],
@@ -63,7 +64,7 @@ function Limit({ queue, name, label, none, settings, stats, used, done, disabled
   return html`<tr><td>${label}</td>
     <td class="n">${limit < 0 ? "off" : limit && !(part === "cap" && limit === NO_CAP) ? format(limit) : none}${isIdle && ` (requires ${required})`}</td>
     <td>${limit > 0 && used && html`<progress max=${limit} value=${number(stats[used])} aria-label=${`${label}: usage`}></progress> ${format(stats[used])}`}</td>
-    <td><input type="number" min=${name === "payloadRetention" ? -1 : 0} aria-label=${`New value: ${label}`} value=${typed.text} onInput=${type} onKeyDown=${onEnter} disabled=${disabled || isIdle} />
+    <td><input type="number" min=${["payloadRetention", "acceptableWait"].includes(name) ? -1 : 0} aria-label=${`New value: ${label}`} value=${typed.text} onInput=${type} onKeyDown=${onEnter} disabled=${disabled || isIdle} />
       ${" "}<${ActionButton} run=${set} done=${() => { setTyped({ text: "" }); done(); }} disabled=${disabled || !typed.isNumber}>Save</${ActionButton}> <span class="hot" role="status">${typed.why}</span></td></tr>`;
 }
 

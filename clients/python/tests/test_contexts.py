@@ -1,0 +1,108 @@
+"""`around` and `lifespan`, with async and ordinary managers and functions."""
+
+import asyncio
+import functools
+from contextlib import asynccontextmanager, contextmanager
+from contextvars import ContextVar
+
+import pytest
+from driving import address, result
+
+from corndogs_client import App, Dead, TaskFailed
+
+session = ContextVar("session")
+
+
+def app_with_pool(name, server_address, log, is_async):
+    @contextmanager
+    def pool():
+        log.append("open")
+        yield "pool"
+        log.append("close")
+
+    @contextmanager
+    def around():
+        session.set(f"session of {app.state}")
+        try:
+            yield
+        except Dead:
+            log.append("rollback")
+            raise
+
+    def as_async(manager):
+        @asynccontextmanager
+        async def wrapped():
+            await asyncio.sleep(0)
+            with manager() as value:
+                yield value
+
+        return wrapped if is_async else manager
+
+    app = App(name, server_address, lifespan=as_async(pool), around=as_async(around))
+
+    @app.task(keep_result=True)
+    def ordinary(fails: bool = False) -> str:
+        if fails:
+            raise Dead("no")
+        return session.get()
+
+    @app.task(keep_result=True)
+    async def coroutine(fails: bool = False) -> str:
+        return ordinary(fails)
+
+    return app, ordinary, coroutine
+
+
+@pytest.mark.parametrize("is_async", [True, False])
+def test_a_worker_opens_the_lifespan_once_and_surrounds_each_attempt(app, shared_server, is_async):
+    log = []
+    app, *functions = app_with_pool(app.name, address(shared_server), log, is_async)
+    with app.working():
+        for function in functions:
+            assert result(app, function.submit()) == "session of pool"
+            with pytest.raises(TaskFailed):
+                result(app, function.submit(fails=True))
+    assert log == ["open", "rollback", "rollback", "close"]
+    with pytest.raises(RuntimeError, match="lifespan"):
+        _ = app.state
+
+
+@pytest.mark.parametrize("is_async", [True, False])
+def test_in_place_opens_the_lifespan_unless_it_is_open(is_async):
+    log = []
+    app, *functions = app_with_pool("shop", None, log, is_async)
+    with app.in_place():
+        assert [app.result(function.submit()) for function in functions] == ["session of pool"] * 2
+    assert log == ["open", "close"] * 2
+
+    async def web():
+        async with app.lifespan():
+            with app.in_place():
+                return [await app.aresult(await function.asubmit()) for function in functions]
+
+    assert asyncio.run(web()) == ["session of pool"] * 2
+    assert log == ["open", "close"] * 3
+
+
+def test_a_worker_whose_lifespan_fails_claims_nothing(app, shared_server):
+    @asynccontextmanager
+    async def pool():
+        raise ConnectionError("no database")
+        yield
+
+    app = App(app.name, address(shared_server), lifespan=pool)
+    task = app.task(name="work")(lambda: None).submit()
+    with pytest.raises(ConnectionError):
+        asyncio.run(app.worker().run(handle_signals=False))
+    assert app.client.get(task).attempt == 0
+
+
+def test_a_wrapper_may_run_its_own_event_loop_or_return_the_coroutine(app):
+    async def double(number: int) -> int:
+        return 2 * number
+
+    runs = functools.wraps(double)(lambda **arguments: asyncio.run(double(**arguments)))
+    returns = functools.wraps(double)(lambda **arguments: double(**arguments))
+    functions = [app.task(name=f"f{at}", keep_result=True)(each) for at, each in enumerate([runs, returns])]
+    with app.working():
+        assert [result(app, function.submit(2)) for function in functions] == [4, 4]

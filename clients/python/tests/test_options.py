@@ -1,0 +1,95 @@
+"""Options that two functions share, or that act differently in place, cause a warning."""
+
+import time
+from contextlib import nullcontext
+from datetime import timedelta
+
+import pytest
+from driving import result
+
+from corndogs_client import InvalidArgument, ResultMissing, RetryBackoff
+from corndogs_client._runtime.warn_once import warn_once
+
+
+@pytest.fixture(autouse=True)
+def forget_warnings():
+    warn_once.cache_clear()
+
+
+def define(app, name, **options):
+    def function(order: int) -> str:
+        return f"{name} {order}"
+
+    return app.task(name=name, keep_result=True, **options)(function)
+
+
+def test_equal_key_templates_warn_at_startup(app, caplog):
+    define(app, "charge", unique="order-{order}")
+    define(app, "mail", unique="order-{order}", queue="other")
+    define(app, "refund", unique="order-{order}", shares_key=True)
+    assert not caplog.text
+    define(app, "reserve", unique="order-{order}")
+    assert "charge and reserve have the same unique keys" in caplog.text
+
+
+@pytest.mark.parametrize("shares_key", [False, True])
+@pytest.mark.parametrize("is_in_place", [False, True])
+def test_a_colliding_submit_names_both_functions(app, caplog, is_in_place, shares_key):
+    charge = define(app, "charge", unique=lambda order: f"order-{order}")
+    reserve = define(app, "reserve", unique=lambda order: f"order-{order}", shares_key=shares_key)
+    with app.in_place() if is_in_place else nullcontext():
+        charge.submit(7)
+        second = reserve.submit(7)
+    assert ("charge" in caplog.text and "reserve" in caplog.text) != shares_key
+    if not is_in_place:
+        with app.working(), nullcontext() if shares_key else pytest.raises(ResultMissing):
+            assert result(app, second) == "charge 7"
+
+
+@pytest.mark.parametrize("is_in_place", [False, True])
+def test_a_handler_that_submits_its_own_key_creates_no_task(app, caplog, is_in_place):
+    @app.task(unique="poll-{order}", keep_result=True)
+    def poll(order: int) -> bool:
+        return poll.submit(order).existing
+
+    with app.in_place() if is_in_place else app.working():
+        assert result(app, poll.submit(7))
+    assert "poll submitted poll with its own task's unique key" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("options", "warning"),
+    [
+        ({"unique_mode": "replace"}, "has no effect without `unique`"),
+        ({"unique_mode": "debounce", "unique": "sync-{order}"}, "needs a delay"),
+    ],
+)
+def test_a_unique_mode_without_an_effect_warns(app, caplog, options, warning):
+    define(app, "sync", **options).task(7)
+    assert warning in caplog.text
+
+
+def test_in_place_reports_an_exceeded_time_limit(app, caplog):
+    slow = app.task(name="slow", time_limit=timedelta(milliseconds=1))(lambda: time.sleep(0.01))
+    with app.in_place():
+        slow.submit()
+    assert "slow exceeded its time limit" in caplog.text
+
+
+def test_a_large_batch_is_split_only_on_request(app, caplog):
+    tasks = [define(app, "mail").task(7)] * 1001
+    with pytest.raises(InvalidArgument, match="atomic=False"):
+        app.client.submit_many(tasks)
+    batches = [app.client.submit_many(tasks, atomic=False, idempotency_key=app.name) for _ in range(2)]
+    assert len({task.uuid for batch in batches for task in batch}) == 1001
+    with app.in_place():
+        app.client.submit_many(tasks)
+    assert "atomic=False" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("seconds", "options", "cap"), [(10, {}, 3600), (7200, {}, 7200), (10, {"max_attempts": 25}, 365 * 86_400)]
+)
+def test_a_first_delay_alone_keeps_the_default_cap(app, seconds, options, cap):
+    task = define(app, "mail", backoff=RetryBackoff(timedelta(seconds=seconds)), **options).submit(7)
+    assert (app.client.get(task).retry_backoff.cap or timedelta(days=365)) == timedelta(seconds=cap)

@@ -1,0 +1,64 @@
+//! Recognizes tasks that wait for a person or for another program, and not for a worker.
+
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+
+use super::lane_heads::{self, MAX_PRIORITIES};
+use super::longest_wait;
+use crate::store::rows::{Name, Task, is_custom_state};
+use crate::store::stats::{Event, Resolution, SubjectKind};
+use crate::store::{StoreError, View};
+
+/// The metadata key of a task whose function a person answers.
+const QUESTION: &str = "corndogs.question";
+
+/// Examines the queues of one view.
+pub struct IntendedWaits<'a> {
+    view: &'a dyn View,
+    /// The queues and states from which workers have claimed, as far back as the statistics go.
+    claimed: OnceCell<BTreeSet<(&'a str, &'a str)>>,
+}
+
+impl<'a> IntendedWaits<'a> {
+    /// Reads nothing until a task may be waiting on purpose.
+    pub fn new(view: &'a dyn View) -> Self {
+        let claimed = OnceCell::new();
+        Self { view, claimed }
+    }
+
+    /// Whether a task waits in a custom state or for an approval, and no worker has ever claimed from there.
+    pub fn includes(&self, task: &Task, state: &str) -> bool {
+        let extras = &task.extras;
+        let is_approval = extras.keeps_result
+            && (extras.function().is_none() || extras.metadata.contains_key(QUESTION));
+        (is_approval || is_custom_state(state)) && !self.claimed().contains(&(&*task.queue, state))
+    }
+
+    fn claimed(&self) -> &BTreeSet<(&'a str, &'a str)> {
+        self.claimed.get_or_init(|| {
+            let (stats, now_ns) = (self.view.stats(), self.view.header().now.wall_ns);
+            let rows = stats.rows_in(stats.window(0, now_ns, now_ns, Some(Resolution::Day)));
+            rows.filter(|(_, lane, cell)| {
+                lane.kind == SubjectKind::Lane && cell.count(Event::Claimed) > 0
+            })
+            .map(|(_, lane, _)| (&*lane.queue, &*lane.state))
+            .collect()
+        })
+    }
+
+    /// When the longest of the other waits in these states began, in nanoseconds since 1970.
+    ///
+    /// # Errors
+    /// If the view can't be read.
+    pub fn longest_other(&self, queue: &str, states: &[Name]) -> Result<Option<i64>, StoreError> {
+        let (mut since_ns, mut looks) = (None, MAX_PRIORITIES);
+        for state in states {
+            let first = lane_heads::waiting_tasks(self.view, queue, state)(None)?;
+            if first.is_some_and(|task| !self.includes(&task, state)) {
+                let found = longest_wait::of_lane(self.view, (queue, state), &mut looks, |_| true)?;
+                since_ns = since_ns.into_iter().chain(found).min();
+            }
+        }
+        Ok(since_ns)
+    }
+}

@@ -1,0 +1,106 @@
+//! Tasks that keep failing, although their queue's failure rate is not unusual.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::failure_message;
+use super::failures::{MAX_CAUSES, MIN_SERIOUS_FAILURES};
+use crate::api::convert::formatting::{escape_bidi, format_count, quote};
+use crate::api::convert::responses::saturating_i64;
+use crate::api::monitoring::live_causes;
+use crate::failure_counts::{CauseGroup, FailureTable};
+use crate::incident_log::{DAY_NS, Entry, Part};
+use crate::proto::v1alpha1::Incident;
+use crate::store::rows::Name;
+
+/// A cause and a queue, with their tasks.
+pub type NamedGroup<'a> = (&'a str, &'a Name, &'a CauseGroup);
+
+/// One incident for each queue with such tasks whose causes are not part of another incident.
+pub fn incidents(
+    table: &FailureTable,
+    observed: &[Entry],
+    sees: &dyn Fn(&str) -> bool,
+    now_ns: i64,
+) -> Vec<Entry> {
+    let episodes = observed
+        .iter()
+        .filter(|one| one.is_open())
+        .flat_map(|one| &one.state.episodes);
+    let covered: BTreeSet<_> = episodes
+        .flat_map(|episode| {
+            episode
+                .causes
+                .iter()
+                .map(|one| (&*one.cause, &*episode.queue))
+        })
+        .collect();
+    let mut queues: BTreeMap<&Name, Vec<NamedGroup>> = BTreeMap::new();
+    for (cause, groups) in table.causes() {
+        for (queue, group) in groups.iter().filter(|(_, group)| group.persistent > 0) {
+            if sees(queue) && !covered.contains(&(&**cause, &**queue)) {
+                queues.entry(queue).or_default().push((cause, queue, group));
+            }
+        }
+    }
+    let queues = queues.into_iter();
+    queues
+        .map(|(queue, groups)| incident(queue, groups, now_ns))
+        .collect()
+}
+
+fn incident(queue: &str, mut groups: Vec<NamedGroup>, now_ns: i64) -> Entry {
+    groups.sort_by_key(|(cause, _, group)| (Reverse(group.persistent), *cause));
+    let live: Vec<_> = groups.iter().map(|(.., group)| *group).collect();
+    let tasks = live.iter().map(|group| group.persistent).sum();
+    let causes = groups.iter().take(MAX_CAUSES).map(|(cause, queue, group)| {
+        live_causes::cause_to_proto(cause, [(*queue, *group)].into_iter(), false)
+    });
+    let mut incident = Incident {
+        kind: "failing".to_owned(),
+        since: live.iter().map(|group| group.first_ns).min().unwrap_or(0),
+        tasks: saturating_i64(tasks),
+        queues: vec![queue.to_owned()],
+        causes: causes.collect(),
+        cause_count: saturating_i64(groups.len() as u64),
+        ..Incident::default()
+    };
+    let mut facts = Vec::from_iter(failure_message::describe_causes(&incident));
+    facts.extend(failure_message::describe_affected(&mut incident, &live));
+    let keep = if tasks == 1 { "keeps" } else { "keep" };
+    incident.text = format!(
+        "{} {keep} failing in {queue}: {}",
+        format_count(tasks, "task"),
+        facts.join("; ")
+    );
+    // The incident of dead tasks reports the deaths.
+    let mut parts = parts(&groups, now_ns);
+    parts.retain(|part| !part.name.starts_with(DEAD_PART));
+    Entry {
+        parts,
+        ..Entry::from(incident)
+    }
+}
+
+pub const DEAD_PART: &str = "dead with ";
+
+/// The failing and the dead tasks of each group, latest first. Deaths count for half a day, so that a nightly failure is
+/// reported every night.
+pub fn parts(groups: &[NamedGroup], now_ns: i64) -> Vec<Part> {
+    let mut parts = Vec::new();
+    for (cause, queue, group) in groups {
+        let part = |what: &str, tasks| Part {
+            name: escape_bidi(&format!("{what}{} in {queue}", quote(cause))),
+            tasks,
+        };
+        if group.dead > 0 && group.last_death_ns > now_ns - DAY_NS / 2 {
+            parts.push((group.last_death_ns, part(DEAD_PART, group.dead)));
+        }
+        let failing = group.retried - group.requested;
+        if group.persistent > 0 || failing >= MIN_SERIOUS_FAILURES {
+            parts.push((group.last_ns, part("failing with ", failing)));
+        }
+    }
+    parts.sort_by_key(|(at_ns, _)| Reverse(*at_ns));
+    parts.into_iter().map(|(_, part)| part).collect()
+}
