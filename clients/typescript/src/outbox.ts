@@ -8,7 +8,7 @@ import { timeOrderedUuid } from "./uuid.js";
 
 const PRINTABLE = /^[ -~]*$/;
 const HALF_A_PAIR = /\p{Surrogate}/u;
-const UUID = /^(?:urn:uuid:)?\{?([\da-f]{8})-?([\da-f]{4})-?([\da-f]{4})-?([\da-f]{4})-?([\da-f]{12})\}?$/;
+export const UUID = /^(?:urn:uuid:)?\{?([\da-f]{8})-?([\da-f]{4})-?([\da-f]{4})-?([\da-f]{4})-?([\da-f]{12})\}?$/;
 
 /** Builds a row. Throws for values that PostgreSQL would reject, which would abort the whole transaction. */
 export async function rowOf(submission: SubmissionData, client?: ClientRef): Promise<Row> {

@@ -85,6 +85,18 @@ for (const replay of [false, true]) {
     assert.deepEqual([state, effects], ["canceled", ["copy-0", "copy-1", "delete-0", "delete-1"]]);
   });
 
+  test(`nested unprotected compensations all run, with replay ${replay}`, async () => {
+    const { effects } = await run(true, replay, ({ wait, effect }) => {
+      const branch = (name: string) =>
+        wait(name)
+          .catch(onCanceled(() => effect(`${name}-inner`)))
+          .finally(() => effect(`${name}-middle`))
+          .catch(onCanceled(() => effect(`${name}-outer`)));
+      return Promise.allSettled(["a", "b"].map(branch));
+    });
+    assert.equal(effects.length, 6);
+  });
+
   test(`unprotected compensations run with or without a test of the error, with replay ${replay}`, async () => {
     const { effects } = await run(true, replay, ({ wait, effect }) =>
       Promise.all([wait("a").catch(onCanceled(() => effect("undo-a"))), wait("b").catch(() => effect("undo-b"))]),

@@ -57,6 +57,21 @@ for (const [mode, during] of Object.entries({ "in place": inPlace, "with a serve
       await during(worker, () => assert.rejects(run, /has the unique key of a task of the function "charge"/));
     });
 
+    test("parts or children with one key are one task", async () => {
+      const { client, worker } = setUp();
+      const [twins, join] = [
+        [1, 2].map(() => charge.with(undefined, KEY)),
+        defineTask<void, unknown>("join", { keepResult: true }),
+      ];
+      let runs = 0;
+      worker
+        .handle(charge, () => ++runs)
+        .handle(join, async (_, { parts, callAll }) => [(await parts()).length, await callAll("twins", twins)]);
+      await during(worker, async () =>
+        assert.deepEqual(await client.result(await client.gather(twins, join.with())), [1, [2, 2]]),
+      );
+    });
+
     test("a uuid, an idempotency key and a key within a batch deduplicate", async () => {
       const { client, worker } = setUp();
       const echo = defineTask<{ n: number }, number>("echo", { keepResult: true });
@@ -123,6 +138,7 @@ test("options without an effect warn once", async () => {
     { metadata: { function: "other" } },
     { backoff: { initial: { seconds: 1 }, max: 5 } },
     { before: [crypto.randomUUID()] },
+    { unique: 7 },
   ];
   await inPlace(worker, async () => {
     for (const options of [...ignored, ...ignored]) await client.submit(reserve, undefined, options as object);
@@ -137,6 +153,7 @@ test("options without an effect warn once", async () => {
     /is reserved/,
     /option max/,
     /`before`/,
+    /a server would reject this task: unique must be a string/,
     /option delay/,
     /time limit/,
   ];

@@ -157,8 +157,10 @@ class InPlace implements Caller {
     });
     const tasks = new Map<wire.Submit, wire.Task>();
     for (const [index, submit] of merged.entries()) {
-      if (tasks.has(submit)) this.runner.keys.warnOfCollision(submits[index] as wire.Submit);
+      const given = submits[index] as wire.Submit;
+      if (tasks.has(submit)) this.runner.keys.warnOfCollision(given);
       else tasks.set(submit, (await this.#submit(submit)).task);
+      this.runner.standIn(tasks.get(submit) as wire.Task, given);
     }
     return merged.map((submit) => tasks.get(submit) as wire.Task);
   }

@@ -8,6 +8,7 @@ import { Attempt, MAX_RESULT_BYTES } from "../worker/job.js";
 import { UnknownWinner } from "../worker/races.js";
 import { argumentsOf, type Returned } from "../worker/registry.js";
 import type { Worker } from "../worker/worker.js";
+import { rejectionOf } from "./inline-checks.js";
 import { InlineKeys, keyOf } from "./inline-keys.js";
 import { InlineTask, type TaskHost } from "./inline-task.js";
 import { InlineTimeLimit } from "./inline-time-limit.js";
@@ -29,6 +30,9 @@ export class InlineRunner implements TaskHost {
   readonly #worker: Worker;
   /** By uuid, including those that have not started. */
   readonly #created = new Map<string, InlineTask>();
+  readonly #standIns = new Map<string, string>();
+  /** By child, the callbacks of the parents that await it. Children with one unique key are one task. */
+  readonly #parents = new Map<InlineTask, ((last: InlineTask) => void)[]>();
 
   constructor(worker: Worker, signals: TaskHost["signals"], replay: boolean) {
     this.#worker = worker;
@@ -40,11 +44,21 @@ export class InlineRunner implements TaskHost {
 
   /** Returns the task that a server would return instead of creating one. */
   existing(submit: wire.Submit): InlineTask | undefined {
-    return this.#created.get(submit.uuid ?? "") ?? this.keys.holderOf(submit);
+    const found = this.#created.get(submit.uuid ?? "") ?? this.keys.holderOf(submit);
+    if (found) this.standIn(found.task, submit);
+    return found;
+  }
+
+  /** Lets a task take the place of a submit that created none, as a part of a join. */
+  standIn({ uuid }: wire.Task, submit: wire.Submit): void {
+    if (submit.uuid) this.#standIns.set(submit.uuid, uuid);
   }
 
   #create(submit: wire.Submit, clock: VirtualClock): InlineTask {
-    const created = new InlineTask(submit, clock, this);
+    const after = submit.after && [...new Set(submit.after.map((uuid) => this.#standIns.get(uuid) ?? uuid))];
+    const created = new InlineTask({ ...submit, after }, clock, this);
+    const rejection = rejectionOf(created.submit, (uuid) => this.#created.has(uuid));
+    if (rejection) this.warn(`${functionOf(submit)}: a server would reject this task: ${rejection}`);
     this.#created.set(created.task.uuid, created);
     this.keys.add(created);
     if (submit.before?.length) this.warn(`${functionOf(submit)}: \`before\` has no effect in \`inPlace\`; use \`withServer\``);
@@ -79,9 +93,15 @@ export class InlineRunner implements TaskHost {
       priority: child?.priority ?? parent.task.priority,
       metadata: { ...labels, ...child?.metadata },
     };
-    const started = this.#create({ ...(child as wire.Submit), ...inherited }, parent.clock);
+    const holder = this.keys.holderOf(child as wire.Submit);
+    const isShared = holder?.clock === parent.clock && this.#parents.has(holder);
+    const started = isShared ? holder : this.#create({ ...(child as wire.Submit), ...inherited }, parent.clock);
+    this.#parents.set(started, [...(this.#parents.get(started) ?? []), (last) => parent.childEnded(name, last)]);
+    const tellParents = (last: InlineTask) => {
+      for (const tell of this.#parents.get(started) ?? []) tell(last);
+    };
     // The parent receives an error as a `ChildFailed`.
-    parent.clock.spawn(() => this.#runChain(started, (last) => parent.childEnded(name, last)).catch(() => {}));
+    if (!isShared) parent.clock.spawn(() => this.#runChain(started, tellParents).catch(() => {}));
     return started;
   }
 

@@ -4,6 +4,7 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { Canceled, IS_INSTANCE, Suspended } from "../errors.js";
 import { jsonOrText } from "../responses.js";
 import * as wire from "../wire.js";
@@ -20,8 +21,6 @@ interface Refusal {
   error: Canceled;
   /** Whether its caller has caught the cancellation. */
   isAware: boolean;
-  /** The number of operations that had received the cancellation by then. */
-  round: number;
 }
 
 export class LenientCancel {
@@ -30,7 +29,11 @@ export class LenientCancel {
   readonly #refusals: Refusal[] = [];
   /** The operations that stay refused although the handler compensates outside `uncancelable`. */
   #forward: Set<unknown> | undefined;
-  #deliveries = 0;
+  #wasThrown = false;
+  /** Holds the first refusals until all direct consequences of one error have begun. */
+  #firstRound: Promise<unknown> | undefined;
+  /** Whether that error has both reached a `catch` and freed a permit of a semaphore. */
+  #hasQueue: boolean | undefined;
   /** Whether the handler has entered `uncancelable` since it was told. */
   #isProtected = false;
   #hasWarned = false;
@@ -41,20 +44,24 @@ export class LenientCancel {
   }
 
   get onCancel(): wire.OnCancel {
-    return this.#journal.context.hasOrder && this.#deliveries === 0 ? "ON_CANCEL_ALWAYS" : "ON_CANCEL_RAISE";
+    return this.#journal.context.hasOrder && !this.#wasThrown ? "ON_CANCEL_ALWAYS" : "ON_CANCEL_RAISE";
   }
 
   get hasToldBranches(): boolean {
-    return this.#deliveries > 0 && this.#journal.has(BRANCHES);
+    return this.#wasThrown && this.#journal.has(BRANCHES);
   }
 
   noteDelivery(error: Canceled): void {
-    this.#deliveries++;
-    if (this.hasToldBranches) Object.defineProperty(error, IS_INSTANCE, { value: () => catchers.enterWith(this) });
+    this.#wasThrown = true;
+    if (this.hasToldBranches) this.#traceCatchers(error);
+  }
+
+  #traceCatchers(error: Canceled): void {
+    Object.defineProperty(error, IS_INSTANCE, { value: () => catchers.enterWith(this) });
   }
 
   enterUncancelable(): void {
-    this.#isProtected ||= this.#deliveries > 0;
+    this.#isProtected ||= this.#wasThrown;
     if (this.#journal.order.operations.size > 0) this.#journal.errors.protect();
   }
 
@@ -86,7 +93,9 @@ export class LenientCancel {
   async refuse(name: string, { names }: Operation): Promise<never> {
     for (const each of names) this.#journal.markUsed(each);
     const error = new Canceled(`step ${name}: the task was canceled`);
-    this.#refusals.push({ name, error, isAware: catchers.getStore() === this, round: this.#deliveries });
+    this.#refusals.push({ name, error, isAware: catchers.getStore() === this });
+    this.#traceCatchers(error);
+    if (this.#hasQueue === undefined) await this.#lookForQueue();
     // The handler may retry its compensation in a loop.
     if (this.#refusals.length > wire.MAX_STEPS) await this.#restartUnprotected([]);
     if (this.#isProtected) this.#warn(name);
@@ -94,6 +103,13 @@ export class LenientCancel {
     tolerateSuspensions();
     const value = names.map(() => ({ status: "rejected", reason: error }));
     throw Object.defineProperty(error, "outcomes", { value, enumerable: false });
+  }
+
+  async #lookForQueue(): Promise<void> {
+    // A test may have faked `nextTick`.
+    this.#firstRound ??= Promise.race([new Promise((resolve) => process.nextTick(resolve)), nextTurn()]);
+    await this.#firstRound;
+    this.#hasQueue ??= new Set(this.#refusals.map(({ isAware }) => isAware)).size > 1;
   }
 
   /** Follows the end of the handler, which may have `thrown` an error, and of its branches. */
@@ -104,15 +120,10 @@ export class LenientCancel {
     else await this.#restartUnprotected(this.#queuedWork(thrown));
   }
 
-  /**
-   * Returns the refused operations of branches that were behind a semaphore. The evidence is one error that has both
-   * reached a `catch` and freed a permit. Without it, any of them may be a compensation, such as one in a `finally`.
-   */
+  /** Returns the refused operations that were behind a semaphore. Without one, they may be cleanup in a `finally`. */
   #queuedWork(thrown: unknown): string[] {
     const unaware = this.#refusals.filter(({ isAware }) => !isAware);
-    const caughtIn = new Set(this.#refusals.filter(({ isAware }) => isAware).map(({ round }) => round));
-    const hasQueue = unaware.some(({ round }) => caughtIn.has(round)) && !unaware.some(({ error }) => error === thrown);
-    return hasQueue ? unaware.map(({ name }) => name) : [];
+    return this.#hasQueue && !unaware.some(({ error }) => error === thrown) ? unaware.map(({ name }) => name) : [];
   }
 
   async #restartUnprotected(forward: string[]): Promise<never> {

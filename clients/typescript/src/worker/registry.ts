@@ -6,7 +6,7 @@ import { describe, InvalidValue } from "../errors.js";
 import { parse } from "../json.js";
 import type { Logger } from "../log.js";
 import { fromBase64 } from "../platform.js";
-import { policyBackoffOf } from "../requests.js";
+import { backoffOf } from "../requests.js";
 import { type Task, taskOf } from "../responses.js";
 import { check } from "../schema.js";
 import type { AnyDefinition } from "../types.js";
@@ -83,8 +83,7 @@ export class Handlers {
     const { aliases = [], timeLimit, backoff, maxAttempts = 0 } = definition.options;
     const timeLimitMs = timeLimit === undefined ? this.#timeLimitMs : timeLimitOf(timeLimit);
     const fallbackMaxAttempts = Number.isSafeInteger(maxAttempts) && maxAttempts > 0 ? maxAttempts : undefined;
-    const fallback =
-      backoff || maxAttempts ? { fallbackBackoff: policyBackoffOf(definition.options), fallbackMaxAttempts } : undefined;
+    const fallback = backoff || maxAttempts ? { fallbackBackoff: backoff && backoffOf(backoff), fallbackMaxAttempts } : undefined;
     const registration = { definition, handler, timeLimitMs, batch, fallback };
     const others = [...this.#byName.values()].map((each) => each.definition);
     for (const name of [definition.name, ...aliases]) {
