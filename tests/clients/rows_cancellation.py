@@ -56,6 +56,18 @@ def row_95_a_replay_does_not_repeat_a_caught_failure_after_a_cancellation(trial)
 
 
 @strict
+def row_95_a_cancellation_ends_a_handlers_own_retry_loop(trial):
+    worker = trial.worker(functions=FUNCTIONS)
+    uuid = trial.submit(saga({"do": "try", "steps": [effect("one")], "catch": {"step": [effect("one")]}}), function="strict")
+    respond(worker, uuid, "one")
+    worker.do("cancel", uuid=uuid)
+    respond(worker, uuid, "one", error="not yet")
+    trial.ends(uuid, "canceled")
+    assert prompts(worker, uuid) == ["one"]
+    assert "refund" in saved(worker, uuid)
+
+
+@strict
 def row_95_a_canceled_task_publishes_only_inside_uncancelable(trial):
     worker = trial.worker(functions=FUNCTIONS)
     inside, outside = ({"do": "publish", "name": name, "value": 7} for name in ("inside", "outside"))

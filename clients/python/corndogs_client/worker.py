@@ -6,7 +6,8 @@ import os
 import socket
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import nullcontext
+from concurrent.futures import Future, InvalidStateError
+from contextlib import AsyncExitStack, nullcontext, suppress
 from datetime import timedelta
 from typing import Any, Generic, Literal, TypeVar
 
@@ -128,6 +129,8 @@ class Worker(Generic[T]):
         leases = Leases(client, claim, concurrency, prefetch or 0, self._handler, max_abandoned)
         self._link = Link(leases, self._handler, grace)
         self._ran = False
+        self._stop_requested: Future[None] = Future()
+        self._stop_requested.set_running_or_notify_cancel()
 
     async def run(self, *, handle_signals: bool = True) -> None:
         """Processes tasks until `stop()`, SIGTERM or SIGINT. See `run_workers` for signals and for several workers.
@@ -143,6 +146,8 @@ class Worker(Generic[T]):
         May be called from any thread, and again to shorten the grace period.
         """
         self._link.leases.is_stopping = True
+        with suppress(InvalidStateError):
+            self._stop_requested.set_result(None)
         event_loops.loop().call_soon_threadsafe(self._link.stop, grace)
 
     def health(self) -> Health:
@@ -177,9 +182,33 @@ class Worker(Generic[T]):
             raise RuntimeError("a worker can run only once")
         self._ran = True
         logs.enable_loggers()
-        # Task processes have their own.
-        async with nullcontext() if self._link.leases.runner.can_kill else self._handler.lifespan():
-            await self._work()
+        async with AsyncExitStack() as stack:
+            # Task processes have their own.
+            if self._link.leases.runner.can_kill or await self._open_lifespan(stack):
+                await self._work()
+
+    async def _open_lifespan(self, stack: AsyncExitStack) -> bool:
+        """Returns False if `stop()` has interrupted it, for example while a database is unreachable."""
+        task, loop, is_opening, was_interrupted = asyncio.current_task(), asyncio.get_running_loop(), True, False
+
+        def interrupt() -> None:
+            nonlocal was_interrupted
+            was_interrupted = is_opening and task is not None and task.cancel()
+
+        def schedule(_: object) -> None:
+            if is_opening:
+                loop.call_soon_threadsafe(interrupt)
+
+        self._stop_requested.add_done_callback(schedule)
+        try:
+            await stack.enter_async_context(self._handler.lifespan())
+        except asyncio.CancelledError:
+            if not was_interrupted:
+                raise
+            return False
+        finally:
+            is_opening = False
+        return True
 
     async def _work(self) -> None:
         queues = ", ".join(dict.fromkeys(name for name in (self._claim.queue, *self._claim.queues) if name))

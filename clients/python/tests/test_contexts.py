@@ -7,6 +7,7 @@ from contextvars import ContextVar
 
 import pytest
 from driving import address, result
+from servers import PATIENCE
 
 from corndogs_client import App, Dead, TaskFailed
 
@@ -95,6 +96,38 @@ def test_a_worker_whose_lifespan_fails_claims_nothing(app, shared_server):
     with pytest.raises(ConnectionError):
         asyncio.run(app.worker().run(handle_signals=False))
     assert app.client.get(task).attempt == 0
+
+
+def test_stop_interrupts_a_lifespan_that_hangs(app, shared_server):
+    @asynccontextmanager
+    async def pool():
+        asyncio.get_running_loop().call_soon(worker.stop)
+        await asyncio.Future()
+        yield
+
+    app = App(app.name, address(shared_server), lifespan=pool)
+    app.task(name="work")(lambda: None)
+    worker = app.worker()
+    asyncio.run(asyncio.wait_for(worker.run(handle_signals=False), PATIENCE))
+
+
+def test_a_thread_runs_tasks_in_place_in_the_loop_of_the_open_lifespan():
+    @asynccontextmanager
+    async def pool():
+        yield asyncio.get_running_loop()
+
+    app = App("shop", lifespan=pool)
+
+    @app.task(keep_result=True)
+    async def is_in_pools_loop() -> bool:
+        return app.state is asyncio.get_running_loop()
+
+    async def web():
+        async with app.lifespan():
+            with app.in_place():
+                return await asyncio.to_thread(lambda: app.result(is_in_pools_loop.submit()))
+
+    assert asyncio.run(web())
 
 
 def test_a_wrapper_may_run_its_own_event_loop_or_return_the_coroutine(app):

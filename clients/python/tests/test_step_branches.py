@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
-from driving import SECOND
+from driving import SECOND, eventually, result
 
 from corndogs_client import App, CancelAt, Canceled, Signal, SignalAt, StepFailed, current_job
 
@@ -184,3 +184,27 @@ def test_a_task_group_does_not_abort_a_compensation_when_its_run_is_released():
     with app.in_place(inputs=[CancelAt(SECOND)], replay=True):
         task.submit()
     assert sorted(log) == ["log", "log", "quick", "slow"]
+
+
+def test_a_replay_takes_few_turns_of_a_busy_event_loop(app):
+    turns, spans = [0], []
+
+    @app.task
+    async def busy() -> None:
+        while len(spans) < 2:
+            turns[0] += 1
+            await asyncio.sleep(0)
+
+    @app.task(keep_result=True)
+    async def wide() -> None:
+        job, began = current_job(), turns[0]
+        await asyncio.gather(*(job.astep(f"part-{at}", asyncio.sleep, 0) for at in range(100)))
+        spans.append(turns[0] - began)
+        await job.asleep("pause", SECOND)
+
+    with app.working():
+        busy.submit()
+        eventually(lambda: turns[0])
+        result(app, wide.submit())
+    # Each step used to take a dozen.
+    assert spans[1] < 300

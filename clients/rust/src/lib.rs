@@ -39,9 +39,8 @@ mod gateway;
 mod json;
 mod keyed_limits;
 mod legacy;
-mod log_throttle;
+mod logging;
 mod options;
-mod outage_log;
 mod outbox;
 mod placeholder;
 mod queue_settings;
@@ -59,7 +58,6 @@ mod task_requests;
 mod testing;
 mod token;
 mod update;
-mod warnings;
 mod worker;
 
 pub use backoff::RetryBackoff;

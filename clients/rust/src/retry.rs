@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use crate::error::{is_retryable, no_response, retry_after};
 use crate::gateway::GatewayChannel;
-use crate::outage_log::OutageLog;
+use crate::logging::outages::OutageLog;
 use crate::proto::GetTaskStateCountsRequest;
 use crate::proto::corndogs_service_client::CorndogsServiceClient;
 use crate::token::Token;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::logging::warnings::warn_once;
 use crate::proto::SubmitTaskRequest;
 use crate::task::Origin;
-use crate::warnings::warn_once;
 use crate::{Error, Task, task_context};
 
 pub const FUNCTION: &str = "function";

@@ -7,9 +7,9 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use crate::convert::{to_ns, to_s};
+use crate::logging::warnings::warn_once;
 use crate::proto::{IfPartFails, SubmitTaskRequest, UniqueMode};
 use crate::shared_keys::SHARED_KEY;
-use crate::warnings::warn_once;
 use crate::{Error, RetryBackoff, task_context};
 
 /// The default maximum number of attempts. After this many failures, another attempt is unlikely to succeed.

@@ -10,6 +10,7 @@ import subprocess
 import pytest
 from servers import BINARY, PATIENCE, Server, environment
 from test_cli import FAILED, USAGE, Cli
+from test_cli_incidents import until
 
 TASK = "01900000-0000-7000-8000-000000000001"
 JOIN = "01900000-0000-7000-8000-000000000002"
@@ -228,6 +229,35 @@ def test_destructive_commands_show_the_count_and_ask_at_a_terminal(cli, words):
     assert at_terminal(cli, b"y\n", *words.split())[0] == 0
     ended = run_json(cli, "task", "get", uuids[1], "--wait", "30s")
     assert ended["task"]["current_state"] == "canceled"
+
+
+@pytest.mark.parametrize("words", ["dead purge --all", "queue set mail --dead-retention 1"])
+def test_surprising_deletions_ask_only_at_a_terminal(cli, words):
+    uuid = submit(cli)
+    cli.run("task", "claim", "-q", "mail")
+    cli.run("task", "fail", uuid, "--retry-after", "-1")
+    # A retention asks only if it deletes something.
+    until(lambda: cli.json("task", "list", "--status", "dead", "--older-than", "1s").get("tasks"))
+    code, shown = at_terminal(cli, b"n\n", *words.split())
+    assert code == FAILED and "nothing was done" in shown, shown
+    assert cli.json("overview")["dead"] == 1
+    cli.run(*words.split())
+    until(lambda: not cli.json("overview")["dead"])
+
+
+@pytest.mark.parametrize(
+    ("words", "hint"),
+    [
+        ("queue pause mail --function send_mail", "shop.tasks.send_mail"),
+        ("task list --function shop.tasks.send_mial", "shop.tasks.send_mail"),
+        ("task cancel --all -q mail --function send_mail", "shop.tasks.send_mail"),
+        ("task update --all -q mail --move-to mial", "mail"),
+    ],
+)
+def test_misspelled_name_gets_a_hint(cli, words, hint):
+    submit(cli, "--function", "shop.tasks.send_mail")
+    ran = subprocess.run([BINARY, *words.split(), *cli.address], capture_output=True, text=True, env=environment(), check=True)
+    assert re.search(f"did you mean .?{hint}", ran.stderr), ran
 
 
 def run_json(cli, *words):

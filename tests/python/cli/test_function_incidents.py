@@ -119,16 +119,18 @@ def test_task_is_hung_by_its_functions_run_time_and_only_without_progress(shop):
 
 
 @pytest.mark.parametrize("key", ["customer", "function"])
-def test_label_that_only_fails_is_an_incident_until_it_succeeds(shop, key):
+def test_label_whose_tasks_keep_failing_is_an_incident_until_they_succeed(shop, key):
+    shop.submit("shop", 2, metadata={key: "broken"})
     for _ in range(3):
+        assert not shop.incidents()
         shop.next_minute()
-        shop.work(24, **{key: "flaky"})
-        shop.work(6, error="bad gateway", attempts=9, region="eu", **{key: "broken"})
-        shop.work(2, error="bad gateway", attempts=9, **{key: "flaky"})
-        shop.work(24, region="eu", **{key: "healthy"})
-    expected = f"18 tasks with {key} broken failed in shop, and none succeeded recently: “bad gateway”"
-    assert [one["text"] for one in shop.incidents().values()] == [expected]
-    shop.work(1, **{key: "broken"})
+        shop.work(24, **{key: "healthy"})
+        for task in [shop.claim("shop"), shop.claim("shop")]:
+            shop.call("FailTask", uuid=task["uuid"], message="bad gateway")
+        shop.clock.advance(10)
+    [text] = [one["text"] for one in shop.incidents().values()]
+    assert text.startswith("2 tasks keep failing in shop: “bad gateway”") and f"{key} broken" in text
+    shop.complete("shop", 2)
     assert not shop.incidents()
 
 
@@ -174,6 +176,29 @@ def test_new_worker_is_listed_after_the_annotation_that_preceded_it(shop):
     assert [mark["text"] for mark in shop.call("GetHistory")["marks"]] == ["deploy", "new worker w2"]
 
 
+@pytest.mark.parametrize(
+    "command",
+    [
+        "queue set shop --concurrency 3 --acceptable-wait 5m",
+        "queue set shop --rate-limit 10/s",
+        "queue pause shop",
+        "limit set api -q shop --amount 5 --per 1m",
+        "schedule put nightly --cron @daily -q shop",
+    ],
+)
+def test_saving_an_unchanged_setting_adds_no_annotation(shop, command):
+    shop.submit("shop")
+    counts = []
+    for _ in range(2):
+        shop.next_minute()
+        shop.run(*command.split())
+        # The audit log is written in order.
+        shop.annotate("next")
+        until(lambda: sum(mark["text"] == "next" for mark in shop.call("GetHistory").get("marks", [])) > len(counts))
+        counts.append(sum(mark["text"] != "next" for mark in shop.call("GetHistory")["marks"]))
+    assert 0 < counts[0] == counts[1]
+
+
 def test_metrics_cover_a_bounded_number_of_established_functions(shop):
     for expected in [0, 100]:
         shop.clock.advance(600)
@@ -197,7 +222,7 @@ def test_functions_and_their_incidents_cover_only_the_callers_queues(start, cloc
     shop = Shop(start("--access", str(tmp_path / "access"), clock=clock), clock, {"authorization": "Bearer shop"})
     for seconds in [0, 120]:
         shop.work(20, seconds, function="render")
-        shop.work(3, error="no vat", attempts=9, customer="acme")
+        shop.work(3, error="no vat", customer="acme")
     for name in ["shop", "mail"]:
         token = {"authorization": f"Bearer {name}"}
         for word, response in [

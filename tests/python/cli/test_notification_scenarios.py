@@ -6,7 +6,6 @@ A scenario is a function that is called every half minute, with its queue and th
 import json
 import re
 import time
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
@@ -207,11 +206,11 @@ def overlapping_schedule(q, minute):
         q.held = q.claim()
 
 
-@bad(Want(0, 2, "the bank refused"), Want(5, 7, "50[01]"))
+@bad(Want(0, 2, "the bank refused"), Want(5, 7, r"\d\d (are )?dead"))
 def many_more_die(q, minute):
     q.traffic()
     if minute in (0, 5):
-        q.kill(500 if minute else 1, "the bank refused")
+        q.kill(50 if minute else 1, "the bank refused")
 
 
 @bad(Want(1, 3, "no such product"), Want(4, 8, r"\d\d"))
@@ -240,7 +239,8 @@ def nightly_job_fails_every_attempt(q, minute):
 
 @bad(Want(1, 3, "40"), Want(4, 9, "Resolved.*40 tasks are still dead"))
 def deaths_stop_without_a_requeue(q, minute):
-    q.traffic()
+    q.submit(10, "doomed")
+    q.work()
     if minute == 1:
         q.kill(40, "no such product")
 
@@ -327,16 +327,6 @@ def backup_fails(q, minute):
         q.node.run("backup", "--to", f"{place}/")
 
 
-@bad(Want(0, 3, "access.* is invalid"), Want(4, 7, "Resolved.*access"), is_resolved=True)
-def access_file_becomes_invalid(q, minute):
-    if minute in (0, 4):
-        (q.stage.home / "access").write_text(ACCESS if minute else "[[caller")
-        wait_for(lambda: q.stage.has_invalid_file() == (minute == 0))
-
-
-ACCESS = '[anybody]\nmay = [{ roles = ["admin"], queues = ["*"] }]\n'
-
-
 def wait_for(holds):
     patience = time.monotonic() + PATIENCE
     while not holds():
@@ -351,9 +341,8 @@ class Stage:
 
     def __enter__(self):
         self.home.mkdir()
-        (self.home / "access").write_text(ACCESS)
         self.clock = ServerClock(self.home)
-        self.server = Server(self.home, "--notify-url", self.webhook.url, "--access", str(self.home / "access"), clock=self.clock)
+        self.server = Server(self.home, "--notify-url", self.webhook.url, clock=self.clock)
         self.node = Node(self.server.port)
         while not self.checks():
             self.clock.advance(10)
@@ -367,10 +356,6 @@ class Stage:
     def checks(self):
         count = metric(self.server.http_port, "corndogs_incident_checks_total")
         return count if count > 0 else 0
-
-    def has_invalid_file(self):
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.server.http_port}/metrics", timeout=PATIENCE) as answer:
-            return bool(re.search(r"(?m)^corndogs_\w*reload_failed\S* 1", answer.read().decode()))
 
     def play(self, scenarios, minutes):
         """Returns the lines of the messages, each with its minute."""

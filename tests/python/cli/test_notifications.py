@@ -25,6 +25,7 @@ class Handler(BaseHTTPRequestHandler):
         if status == 200:
             self.server.accepted[self.headers["corndogs-task-uuid"]] = (self.headers, body)
         self.send_response(status)
+        self.send_header("content-length", str(len(self.path)))
         self.end_headers()
         self.wfile.write(self.path.encode())
 
@@ -79,6 +80,14 @@ def kill_tasks(node, queue, count, error):
         node.fail(queue, error)
 
 
+def new_certificate(home, days=1):
+    files = home / "tls.crt", home / "tls.key"
+    command = f"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days {days} -subj /CN=corndogs"
+    extensions = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"]
+    subprocess.run([*command.split(), *extensions, "-out", files[0], "-keyout", files[1]], capture_output=True, check=True)
+    return files
+
+
 def run(*arguments, **variables):
     return subprocess.run([BINARY, *arguments], capture_output=True, text=True, env=environment(**variables), check=False)
 
@@ -110,6 +119,38 @@ def test_message_survives_a_failover_and_a_lost_quorum_is_reported(tmp_path, clo
         assert SECRET not in "".join(map(cluster.stderr, range(3)))
     finally:
         cluster.stop()
+
+
+def test_lost_quorum_is_resolved_after_its_reporter_restarts(tmp_path, clock, webhook):
+    cluster = Cluster(tmp_path, "--notify-url", webhook.url, clock=clock)
+    try:
+        survivor = cluster.leader()
+        for other in {0, 1, 2} - {survivor}:
+            cluster.kill(other)
+        advance_until(clock, lambda: "quorum opened" in webhook.events())
+        cluster.kill(survivor)
+        for stopped in range(3):
+            cluster.start(stopped)
+        assert cluster.wait_ready(0, 1, 2)
+        advance_until(clock, lambda: "quorum resolved" in webhook.events())
+    finally:
+        cluster.stop()
+
+
+def test_invalid_file_and_expiring_certificate_are_reported_until_they_are_replaced(start, clock, tmp_path, webhook):
+    access, rules = tmp_path / "access", '[anybody]\nmay = [{ roles = ["admin"], queues = ["*"] }]\n'
+    access.write_text(rules)
+    certificate, key = new_certificate(tmp_path, days=90)
+    start("--notify-url", webhook.url, f"--access={access}", f"--tls-cert={certificate}", f"--tls-key={key}", clock=clock)
+    access.write_text("[[caller")
+    advance_until(clock, webhook.events)
+    access.write_text(rules)
+    advance_until(clock, lambda: "config resolved" in webhook.events())
+    assert webhook.events() == ["config opened", "config resolved"]
+    clock.advance(80 * 86_400)
+    advance_until(clock, lambda: "certificate opened" in webhook.events())
+    new_certificate(tmp_path, days=365)
+    advance_until(clock, lambda: "certificate resolved" in webhook.events())
 
 
 def test_incident_keeps_its_causes_across_restarts_and_shows_each_reader_its_own_queues(start, clock, tmp_path):

@@ -249,7 +249,8 @@ def test_trend_has_a_fixed_start_and_follows_the_rate(node, clock):
     assert trends[3]["text"] == "growing by 54 a minute"
     assert trends[5]["text"].startswith("shrinking by 25 a minute, empty in about")
     assert abs(trends[5]["since"] - trends[3]["since"]) < 60e9
-    assert "fed by the schedule feeder" in node.text("overview")
+    # It has never submitted a task.
+    assert "feeder" not in node.text("overview")
     sizes = [
         step["unfinished"]
         for step in node.json("stats", "history", "-q", "sms")["steps"]

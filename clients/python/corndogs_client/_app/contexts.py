@@ -82,11 +82,19 @@ class Lifespan:
         self._users = 0
         self._opened: Future[Any] | None = None
         self._stack = AsyncExitStack()
+        self._loop: asyncio.AbstractEventLoop | None = None
 
     @property
     def is_needed(self) -> bool:
         """Whether there is a manager that nothing has entered."""
         return self._context is not None and self._opened is None
+
+    def other_loop(self) -> asyncio.AbstractEventLoop | None:
+        """Returns the event loop to which the open resources belong, unless it is this thread's."""
+        with suppress(RuntimeError):
+            if asyncio.get_running_loop() is self._loop:
+                return None
+        return self._loop if self._opened is not None else None
 
     @property
     def state(self) -> Any:
@@ -106,6 +114,7 @@ class Lifespan:
             if is_first := self._opened is None:
                 self._opened, self._stack = Future(), AsyncExitStack()
                 self._opened.set_running_or_notify_cancel()
+                self._loop = asyncio.get_running_loop()
             opened, stack = self._opened, self._stack
         try:
             if is_first:

@@ -80,6 +80,8 @@ class InPlace:
 
     def _blocking(self, run: Callable[[bool], Coroutine[Any, Any, T]]) -> T:
         # The resources of a lifespan belong to one event loop, in which all functions must then run.
+        if (loop := self._app._lifespan.other_loop()) is not None and not is_working():
+            return asyncio.run_coroutine_threadsafe(run(False), loop).result()
         return cast(T, _finished(run(False))) if self._app._lifespan.is_needed else run_blocking(run(True))
 
     async def _submit(self, request: pb.SubmitTaskRequest, blocks: bool) -> Task:

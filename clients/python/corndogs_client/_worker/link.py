@@ -1,6 +1,7 @@
 """A worker's life cycle in the I/O loop: its start, its periodic checks, and its shutdown."""
 
 import asyncio
+import math
 from datetime import timedelta
 from typing import Any
 
@@ -33,6 +34,8 @@ class Link:
         self._grace_over = leases.reporter.grace_over
         self._is_hurried = asyncio.Event()
         self._has_started = False
+        self._no_slots_since: float | None = None
+        """Since when no task process has been ready; minus infinity if none ever was."""
         self._grace_timer: asyncio.TimerHandle | None = None
         self._pinged_at: float | None = None
         """When the outstanding ping was sent to the application's event loop."""
@@ -69,12 +72,18 @@ class Link:
             return Health(f"the worker's own thread has not run for {now - self.leases.checked_at:.0f} s")
         if pinged_at is not None and now - pinged_at > STUCK_S:
             return Health(f"the event loop has been blocked for {now - pinged_at:.0f} s")
+        if (since := self._no_slots_since) is not None and now - since > STUCK_S:
+            return Health("no task process has started")
         if 0 < slots.concurrency <= slots.occupied:
             return Health(f"all {slots.concurrency} slots are occupied by handlers whose attempts have ended")
         return Health()
 
     def resize(self, concurrency: int) -> None:
         """Changes the number of usable slots."""
+        if concurrency:
+            self._no_slots_since = None
+        elif self._no_slots_since is None:
+            self._no_slots_since = event_loops.now() if self._has_started else -math.inf
         self.leases.slots.concurrency = concurrency
         self.leases.slots.start_queued()
         self._session.notify_free()

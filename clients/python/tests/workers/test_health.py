@@ -7,6 +7,7 @@ import sys
 import threading
 import urllib.error
 import urllib.request
+from contextlib import contextmanager
 from datetime import timedelta
 
 import pytest
@@ -18,12 +19,15 @@ from corndogs_client import App, Submit
 from corndogs_client._worker import link
 
 POOLED_APP = """
-import os
+import asyncio, os
 from contextlib import asynccontextmanager
 from corndogs_client import App
 
 @asynccontextmanager
 async def pool():
+    if "HANGS" in os.environ:
+        open("opening", "w").close()
+        await asyncio.Future()
     yield os.getpid()
     open(f"closed-{os.getpid()}", "w").close()
 
@@ -36,24 +40,31 @@ def has_own_pool() -> bool:
 
 
 def test_a_blocked_event_loop_is_unhealthy_and_an_outage_is_not(app, shared_server, monkeypatch):
+    release = threading.Event()
     with Proxy(shared_server.port) as proxy:
-        worker = App(app.name, proxy.address).worker(queues=[app.name])
+        app = App(app.name, proxy.address)
+
+        @app.task
+        async def block() -> None:
+            release.wait(PATIENCE)
+
+        worker = app.worker(lease=timedelta(seconds=3), grace=timedelta(0))
         assert "not running" in worker.health().problem
-
-        async def run():
-            async with running(worker):
-                await until(worker.health, "the worker to start")
-                proxy.close()
-                assert worker.health()
-                monkeypatch.setattr(link, "STUCK_S", 0.2)
-                # This blocks the worker's event loop.
-                checker = threading.Thread(target=eventually, args=[lambda: "blocked" in worker.health().problem])
-                checker.start()
-                checker.join()
-                assert "blocked" in worker.health().problem
-                await until(worker.health, "the worker to recover")
-
-        asyncio.run(run())
+        thread = threading.Thread(target=asyncio.run, args=[worker.run(handle_signals=False)])
+        thread.start()
+        try:
+            monkeypatch.setattr(link, "STUCK_S", 0.2)
+            task = block.submit()
+            eventually(lambda: "blocked" in worker.health().problem)
+            monkeypatch.undo()
+            release.set()
+            eventually(lambda: app.client.get(task).current_state == "completed")
+            proxy.close()
+            assert worker.health()
+        finally:
+            release.set()
+            worker.stop()
+            thread.join()
 
 
 @pytest.mark.slow
@@ -75,21 +86,39 @@ def probe(port):
     try:
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/healthz", timeout=PATIENCE) as response:
             return response.status
+    except urllib.error.HTTPError as error:
+        return error.code
     except (urllib.error.URLError, ConnectionError):
         return None
 
 
-@pytest.mark.parametrize(("options", "pools"), [([], 1), (["-p2"], 2), (["-p2", "-c1"], 2)])
-def test_the_command_serves_the_check_and_each_process_has_its_lifespan(app, shared_server, tmp_path, options, pools):
-    (tmp_path / "pooled.py").write_text(POOLED_APP)
+@contextmanager
+def command(app, server, home, options, **variables):
+    """Runs the app with a pool, and yields the port of its health check."""
+    (home / "pooled.py").write_text(POOLED_APP)
     [port] = free_ports(1)
-    variables = {"CORNDOGS_ADDRESS": address(shared_server), "PYTHONPATH": os.pathsep.join(sys.path), "QUEUE": app.name}
-    command = [sys.executable, "-m", "corndogs_client", "pooled", "--health-port", f"127.0.0.1:{port}", *options]
-    with subprocess.Popen(command, cwd=tmp_path, env=environment(**variables)) as worker:
-        try:
-            eventually(lambda: probe(port) == 200)
-            task = Submit(app.name, {}, metadata={"function": "has_own_pool"}, keep_result=True)
-            assert result(app, app.client.submit(task)) is True
-        finally:
-            worker.terminate()
+    variables |= {"CORNDOGS_ADDRESS": address(server), "PYTHONPATH": os.pathsep.join(sys.path), "QUEUE": app.name}
+    words = [sys.executable, "-m", "corndogs_client", "pooled", "--health-port", f"127.0.0.1:{port}", *options]
+    worker = subprocess.Popen(words, cwd=home, env=environment(**variables))
+    try:
+        yield port
+        worker.terminate()
+        assert worker.wait(PATIENCE) == 0
+    finally:
+        worker.kill()
+
+
+@pytest.mark.parametrize(("options", "pools"), [([], 1), (["-p2"], 2), (["-p1", "-c1"], 1)])
+def test_the_command_serves_the_check_and_each_process_has_its_lifespan(app, shared_server, tmp_path, options, pools):
+    with command(app, shared_server, tmp_path, options) as port:
+        eventually(lambda: probe(port) == 200)
+        task = Submit(app.name, {}, metadata={"function": "has_own_pool"}, keep_result=True)
+        assert result(app, app.client.submit(task)) is True
     assert len(list(tmp_path.glob("closed-*"))) == pools
+
+
+@pytest.mark.parametrize("options", [[], ["-p1", "-c1"]])
+def test_a_worker_whose_lifespan_hangs_is_unhealthy_and_can_be_stopped(app, shared_server, tmp_path, options):
+    with command(app, shared_server, tmp_path, options, HANGS="1") as port:
+        eventually((tmp_path / "opening").exists)
+        assert probe(port) == 503

@@ -137,7 +137,7 @@ fn incident_that_ends_while_the_webhook_is_down_is_still_reported() {
 fn backlog_that_becomes_part_of_another_incident_is_not_reported_as_resolved() {
     let mut leader = Leader::default();
     assert_eq!(leader.observe(3, &[entry("late", "mail", 1)]), [Opened]);
-    assert_eq!(leader.observe(9, &[entry("paused", "mail", 1)]), []);
+    assert_eq!(leader.observe(9, &[entry("paused", "mail", 1)]), [Opened]);
     assert_eq!(leader.observe(3, &[]), [Resolved]);
 }
 

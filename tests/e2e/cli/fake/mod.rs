@@ -514,6 +514,7 @@ impl CorndogsService for FakeServer {
             order_by: request.order_by,
             dead_stops_order: request.dead_stops_order.unwrap_or_default(),
             due_order: request.due_order.unwrap_or_default(),
+            acceptable_wait: 0,
             paused_until: request.pause_for * 1_000_000_000,
             pause_reason: request.pause_reason.unwrap_or_default(),
             max_waiting_per_group: request.max_waiting_per_group.unwrap_or_default(),

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use super::store::{Pending, Store};
 use crate::Error;
+use crate::logging::warnings::warn_once;
 use crate::proto::{
     BeginStepRequest, GetStepsResponse, OpenWait, SaveStepRequest, Step, SuspendTaskRequest,
 };
-use crate::warnings::warn_once;
 
 mod submits;
 mod task;

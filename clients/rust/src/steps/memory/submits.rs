@@ -5,9 +5,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::task::{MemoryTask, OpenWait};
 use super::world::World;
+use crate::logging::warnings::warn_once;
 use crate::proto::{self, SubmitTaskRequest, UniqueMode, Wait};
 use crate::shared_keys::{ADVICE, FUNCTION, Labels, SHARED_KEY, collision, function};
-use crate::warnings::warn_once;
 
 /// The labels of the last task with each queue and key. All runs share them, because one run has only one root.
 fn key_users() -> MutexGuard<'static, BTreeMap<(String, String), Labels>> {

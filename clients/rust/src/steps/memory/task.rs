@@ -4,13 +4,13 @@ use std::time::{Duration, SystemTime};
 
 use crate::convert::from_ns;
 use crate::failure::MAX_RETRY_S;
+use crate::logging::warnings::warn_once;
 use crate::proto::{
     BeginStepRequest, CaughtError, OnCancel, SaveStepRequest, Step, StepOrder, StepRetry,
     SubmitTaskRequest, SuspendTaskRequest, Wait,
 };
 use crate::shared_keys::function;
 use crate::steps::store::{MAX_VALUES, Source};
-use crate::warnings::warn_once;
 use crate::{Error, RetryBackoff, Task, Uuid, proto};
 
 const MAX_TASK_BYTES: usize = 4 << 20;

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::Settings;
 use super::handler_run::HandlerRun;
-use crate::log_throttle::LogThrottle;
+use crate::logging::throttle::LogThrottle;
 use crate::proto::WorkAnswer;
 use crate::proto::work_act::Act;
 use crate::retry::jittered;

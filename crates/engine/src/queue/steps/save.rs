@@ -66,15 +66,23 @@ pub(crate) fn begin(view: &impl View, begin: &BeginStep) -> Result<Step, StoreEr
             None => OpenWait::default(),
         };
         let is_backing_off = wait.details.pending.is_some() && wait.deadline.is_some();
+        let is_running = wait
+            .details
+            .pending
+            .as_ref()
+            .is_some_and(|step| step.is_running);
+        let is_strict = on_cancel == OnCancel::Strict;
         let is_canceled = editor.must_deliver_cancel(on_cancel);
         if is_canceled && !must_run_again(editor, &wait, on_cancel)? {
             editor.deliver_cancel(&begin.name, on_cancel)?;
         } else if is_canceled
-            && on_cancel == OnCancel::Strict
+            && is_strict
             && let Some((failure, state)) = failures::caught_error(editor, &wait)
         {
             // The replay follows the same path without running the step.
             failures::write_final(editor, &begin.name, failure, state, StepOrder::None)?;
+        } else if is_canceled && is_strict && is_running {
+            // The step keeps the number of the attempt that was cut off, so that this request can be repeated.
         } else if !is_backing_off {
             failures::put_pending(editor, &begin.name, None, None)?;
         }
@@ -92,6 +100,10 @@ fn must_run_again(
     let Some(step) = &wait.details.pending else {
         return Ok(false);
     };
+    // It was not cut off: the handler has caught its error, and calls it again.
+    if on_cancel == OnCancel::Strict && step.is_running && step.attempt == editor.task.attempt {
+        return Ok(false);
+    }
     let was_caught = step
         .failure
         .as_ref()

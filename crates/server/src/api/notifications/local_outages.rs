@@ -51,12 +51,7 @@ pub async fn watch(backend: Arc<Backend>, files: NodeFiles, kind: Kind) {
     };
     watcher.unstored = watcher.read_file().await.map(|entry| (entry, None));
     loop {
-        tokio::time::sleep(if kind.prevents_writes() {
-            POLL_INTERVAL
-        } else {
-            4 * POLL_INTERVAL
-        })
-        .await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         // Errors are expected during an outage, and the next check tries again.
         let _ = watcher.check().await;
     }

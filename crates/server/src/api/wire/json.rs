@@ -83,7 +83,9 @@ pub fn time_field_kind(field: &str) -> Option<TimeFieldKind> {
             TimeFieldKind::Time
         }
         "cap" | "initial" | "expiresin" | "pausefor" | "per" | "retention" | "retryafter"
-        | "steplengths" | "ttl" | "payloadretention" | "deadretention" => TimeFieldKind::Seconds,
+        | "steplengths" | "ttl" | "payloadretention" | "deadretention" | "acceptablewait" => {
+            TimeFieldKind::Seconds
+        }
         "waitms" | "agems" => TimeFieldKind::Milliseconds,
         name if name.ends_with("timeout") => TimeFieldKind::Seconds,
         _ => return None,

@@ -76,6 +76,7 @@ pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
         }),
         dead_stops_order: yes_or_no(args.take_key("dead_stops")),
         has_due_order: yes_or_no(args.take_key("due_order")),
+        acceptable_wait_s: None,
         rate_limit: args.take_key("rate").map(read_rate).transpose()?,
         dead_retention_s: args
             .take_key("dead_retention")

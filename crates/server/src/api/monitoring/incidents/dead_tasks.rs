@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::failing_tasks::{self, DEAD_PART};
-use super::failures::{MAX_CAUSES, MAX_QUEUES};
+use super::failing_tasks::{self, DEAD_PART, MAX_CAUSES};
+use super::failures::MAX_QUEUES;
 use crate::api::convert::formatting::{format_count, format_list, quote};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::live_causes;

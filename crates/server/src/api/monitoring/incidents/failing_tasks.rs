@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::failure_message;
-use super::failures::{MAX_CAUSES, MIN_SERIOUS_FAILURES};
 use crate::api::convert::formatting::{escape_bidi, format_count, quote};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::live_causes;
@@ -12,6 +11,11 @@ use crate::failure_counts::{CauseGroup, FailureTable};
 use crate::incident_log::{DAY_NS, Entry, Part};
 use crate::proto::v1alpha1::Incident;
 use crate::store::rows::Name;
+
+/// The maximum number of causes listed in an incident.
+pub const MAX_CAUSES: usize = 5;
+/// Fewer failed attempts may be ordinary retries in a quiet queue.
+pub const MIN_SERIOUS_FAILURES: u64 = 5;
 
 /// A cause and a queue, with their tasks.
 pub type NamedGroup<'a> = (&'a str, &'a Name, &'a CauseGroup);

@@ -5,7 +5,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::{episode_causes, failing_tasks, failure_message};
+use super::failing_tasks::{self, MAX_CAUSES, MIN_SERIOUS_FAILURES};
+use super::{episode_causes, failure_message};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::live_causes;
 use crate::failure_counts::{CauseGroup, FailureTable};
@@ -18,14 +19,10 @@ use crate::store::stats::Subject;
 
 /// The maximum number of new episodes to correlate, and of episodes in an incident. The largest are kept.
 const MAX_EPISODES: usize = 200;
-/// The maximum number of causes listed in an incident.
-pub const MAX_CAUSES: usize = 5;
 /// The maximum number of queues listed in an incident.
 pub const MAX_QUEUES: usize = 100;
 /// An episode that starts within this time after the end of another can be merged with it.
 const MERGE_GAP_NS: i64 = 3 * MINUTE_NS;
-/// Fewer failed attempts may be ordinary retries in a quiet queue.
-pub const MIN_SERIOUS_FAILURES: u64 = 5;
 
 /// The inputs for analyzing the queues' failures.
 pub struct FailureAnalysis<'a> {

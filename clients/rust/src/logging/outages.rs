@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tonic::{Code, Status};
 
 use crate::error::{reason_header, retry_after};
-use crate::log_throttle::LogThrottle;
+use crate::logging::throttle::LogThrottle;
 
 /// How long all nodes must be unresponsive before an outage is logged. This is longer than an election takes.
 const LOG_AFTER: Duration = Duration::from_secs(2);
