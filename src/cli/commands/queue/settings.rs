@@ -455,16 +455,18 @@ async fn update_settings(
     if let Some(warning) = unknown_queue::unused_queue_warning(&client.client, &name).await {
         print_note(&warning);
     }
-    let has_idle_limit = |settings: &QueueSettings| {
-        settings.max_in_flight_per_group > 0 && settings.group_by.is_empty()
-    };
-    let has_idle_weights =
-        |settings: &QueueSettings| !settings.weights.is_empty() && !settings.fair;
-    Ok(if settings.is_some_and(has_idle_limit) {
-        answer.with_note("the limit per group has no effect until --group-by defines the groups")
-    } else if settings.is_some_and(has_idle_weights) {
-        answer.with_note("weights have no effect until --fair enables fair scheduling")
-    } else {
-        answer
+    Ok(match settings.and_then(idle_setting_note) {
+        Some(note) => answer.with_note(note),
+        None => answer,
     })
+}
+
+fn idle_setting_note(settings: &QueueSettings) -> Option<&'static str> {
+    if settings.max_in_flight_per_group > 0 && settings.group_by.is_empty() {
+        Some("the limit per group has no effect until --group-by defines the groups")
+    } else if !settings.weights.is_empty() && !settings.fair {
+        Some("weights have no effect until --fair enables fair scheduling")
+    } else {
+        None
+    }
 }

@@ -122,11 +122,8 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
     validate_pause_for("pause_for", request.pause_for, request.paused())?;
     let payload_retention = request.payload_retention();
     validate::range("payload_retention", -1..=MAX_LIMIT, payload_retention)?;
-    validate::range(
-        "acceptable_wait",
-        -1..=validate::MAX_RETRY_S,
-        request.acceptable_wait(),
-    )?;
+    let wait = request.acceptable_wait();
+    validate::range("acceptable_wait", -1..=validate::MAX_RETRY_S, wait)?;
     if let Some(reason) = &request.pause_reason {
         validate::name("pause_reason", reason)?;
     }

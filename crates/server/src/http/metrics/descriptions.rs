@@ -81,6 +81,10 @@ pub fn describe_all() {
     );
     describe_connections();
     describe_safeguards();
+    describe_storage();
+}
+
+fn describe_storage() {
     describe_histogram!(
         "corndogs_log_fsync_seconds",
         "Time until a log entry is durable on this node's disk, in seconds"

@@ -140,12 +140,8 @@ impl Detector<'_> {
             );
             let archive = self.backend.node.archive_stats().map_err(to_status)?;
             others.extend(archive_status::retention_incident(&archive));
-            others.extend(
-                self.backend
-                    .node
-                    .last_backup()
-                    .and_then(data_loss::backup_incident),
-            );
+            let backup = self.backend.node.last_backup();
+            others.extend(backup.and_then(data_loss::backup_incident));
             found.extend(self.read(|view| webhook_incident(view, now_ns)).await?);
         }
         backlogs::add_full_queues(&mut found, episodes.full, skipped);
