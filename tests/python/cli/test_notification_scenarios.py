@@ -293,6 +293,22 @@ def all_slots_hang(q, minute):
         q.node.call("ExtendTask", uuid=task["uuid"], timeout=60)
 
 
+@bad(Want(15, 18, "decline 3 tasks: no function"))
+def no_worker_has_the_function(q, minute):
+    if minute == 0:
+        q.submit(3, "renamed")
+    for task in q.claim():
+        q.node.call("ReleaseTask", uuid=task["uuid"], attempt=task["attempt"], cause="RELEASE_CAUSE_UNKNOWN_FUNCTION", message="no function")
+
+
+@bad(Want(3, 5, "late by [34] min"), Want(7, 10, "Resolved.*late by [34] min"), is_resolved=True)
+def draining_batch_exceeds_its_wait(q, minute):
+    if minute == 0:
+        q.set("--acceptable-wait", "3m")
+        q.submit(150)
+    q.work(10)
+
+
 @bad(Want(15, 17, "paused"))
 def forgotten_pause(q, minute):
     if minute == 0:

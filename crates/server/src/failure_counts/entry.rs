@@ -58,6 +58,8 @@ pub struct FailureEntry {
     pub is_requested: bool,
     /// Whether its retries have kept failing.
     pub is_persistent: bool,
+    /// How long workers have been declining it.
+    pub declined_for_ns: i64,
     /// The worker of the last failed attempt.
     pub worker: Name,
     /// The number of its most recent attempts that all ended with an expired lease.
@@ -102,6 +104,7 @@ impl FailureEntry {
             first_expiry_ns,
             failed_ns,
             is_requested,
+            declined_for_ns: task.declined_for_ns,
             is_persistent: !task.is_dead && !is_requested && has_failed_for_long,
             worker: failure.map_or_else(Name::default, |failure| failure.worker.clone()),
             requeued: requeues.collect(),

@@ -48,6 +48,8 @@ pub struct FailureTable {
     parts: BTreeSet<Uuid>,
     /// The tasks whose leases have expired repeatedly; only a subset if there are very many.
     pub poison: BTreeMap<Uuid, FailureEntry>,
+    /// The tasks that workers keep declining; likewise only a subset.
+    pub declined: BTreeMap<Uuid, FailureEntry>,
     /// The failures that the statistics count twice.
     pub repeats: RepeatedFailures,
 }
@@ -137,6 +139,9 @@ impl FailureTable {
         if task.expired_leases > 1 && self.poison.len() < MAX_POISON_TASKS {
             self.poison.insert(task.uuid, task.clone());
         }
+        if task.declined_for_ns > 0 && self.declined.len() < MAX_POISON_TASKS {
+            self.declined.insert(task.uuid, task.clone());
+        }
         if task.is_part && self.parts.len() < MAX_DEAD_PARTS {
             self.parts.insert(task.uuid);
         }
@@ -170,6 +175,7 @@ impl FailureTable {
             }
         }
         self.poison.remove(&task.uuid);
+        self.declined.remove(&task.uuid);
         if task.is_part {
             self.parts.remove(&task.uuid);
         }

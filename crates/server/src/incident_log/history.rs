@@ -206,9 +206,12 @@ fn continue_from(new: &mut Entry, old: Entry) {
 
 /// The history describes a backlog at its worst, and not its last few tasks.
 fn keep_peak(new: &Entry, old: &StoredIncident) -> Option<StoredIncident> {
+    let peak = Entry::decode(old.clone()).ok()?;
+    // A shrinking backlog is at its worst when it exceeds its acceptable wait.
     let is_receding = new.is_open()
         && new.state.episodes.is_empty()
-        && new.tasks < Entry::decode(old.clone()).ok()?.tasks;
+        && new.tasks < peak.tasks
+        && (new.is_minor || !peak.is_minor);
     is_receding.then(|| StoredIncident {
         incident: old.incident.clone(),
         ..new.state.clone()

@@ -264,8 +264,8 @@ fn report(one: &mut Entry, (event, latest): (Event, Entry), now_ns: i64) -> Noti
         since: one.since,
         ..latest.incident
     };
-    let is_one_of_several =
-        event == Event::Updated || event == Event::Opened && incident.cause_count > 1;
+    let is_one_of_several = event == Event::Updated && latest.parts.len() > 1
+        || event != Event::Resolved && (incident.cause_count > 1 || incident.queues.len() > 1);
     if let Some(part) =
         news(one, &latest.parts).filter(|part| is_one_of_several && !part.name.is_empty())
     {

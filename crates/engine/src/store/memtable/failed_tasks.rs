@@ -3,7 +3,9 @@
 
 use uuid::Uuid;
 
-use crate::store::rows::{DEAD, History, Name, SharedExtras, Task, Transition, TransitionKind};
+use crate::store::rows::{
+    DEAD, Declined, History, Name, SharedExtras, Task, Transition, TransitionKind,
+};
 
 /// The maximum number of buffered changes. A consumer that drains them too rarely must recount from scratch.
 const MAX_BUFFERED_CHANGES: usize = 50_000;
@@ -21,6 +23,8 @@ pub struct FailedTask {
     pub is_dead: bool,
     /// When it changed last, nanoseconds since 1970.
     pub update_time_ns: i64,
+    /// How long workers have been declining it; 0 unless they declined its latest attempt.
+    pub declined_for_ns: i64,
     /// Its last error, metadata and failures.
     pub extras: SharedExtras,
     history: History,
@@ -50,6 +54,10 @@ impl FailedTask {
             state: task.current_state.clone(),
             is_dead: task.is_dead(),
             update_time_ns: task.update_time_ns,
+            declined_for_ns: (extras.declined.as_ref())
+                .filter(|it| it.attempt == task.attempt && it.class != Declined::SKIPPED)
+                .filter(|_| !task.is_dead())
+                .map_or(0, |it| it.waited_ns),
             extras: extras.clone(),
             history: task.history.clone(),
         })

@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use corndogs_clock::durations;
 use tonic::Status;
 
 use super::stalls;
 use crate::api::convert::formatting;
+use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::delay_message::{Delay, estimate_drain_time};
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
+use crate::failure_counts::FailureEntry;
 use crate::incident_log::{Entry, Part};
 use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::Incident;
@@ -146,6 +149,39 @@ pub fn add(
         }
         incidents.push(backlog.serious_if(exceeds(1)));
     }
+}
+
+/// Incidents for tasks that no worker accepts, for example because none has their function. They count as delayed, so their
+/// queues have no backlog.
+pub fn declined_incidents<'a>(
+    tasks: impl Iterator<Item = &'a FailureEntry>,
+    acceptable: &AcceptableWaits,
+    now_ns: i64,
+) -> Vec<Entry> {
+    let mut queues: BTreeMap<&str, Vec<&FailureEntry>> = BTreeMap::new();
+    for task in tasks {
+        queues.entry(&task.queue).or_default().push(task);
+    }
+    let incidents = queues.into_iter().filter_map(|(queue, tasks)| {
+        let longest = tasks.iter().max_by_key(|task| task.declined_for_ns)?;
+        let (waited_ns, limit_ns) = (longest.declined_for_ns, acceptable.of(queue)?);
+        let incident = Incident {
+            kind: "late".to_owned(),
+            text: format!(
+                "{queue} is late by {}: its workers decline {}: {:.200}",
+                durations::approximate(waited_ns),
+                formatting::format_count(tasks.len() as u64, "task"),
+                longest.extras.last_error,
+            ),
+            since: now_ns - waited_ns,
+            tasks: saturating_i64(tasks.len() as u64),
+            queues: vec![queue.to_owned()],
+            ..Incident::default()
+        };
+        let entry = Entry::from(incident).with_key_suffix("declined");
+        (waited_ns >= LATE_AFTER_NS.min(limit_ns)).then(|| entry.serious_if(waited_ns > limit_ns))
+    });
+    incidents.collect()
 }
 
 /// Adds the metadata value that most of a backlog's tasks have to its incident.

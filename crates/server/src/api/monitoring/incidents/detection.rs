@@ -162,7 +162,22 @@ impl Detector<'_> {
                 .map_err(to_status)?,
         );
         found.extend(others.into_iter().map(Entry::from));
-        workers::add_hung(&mut found, self.roster, &acceptable, &sees);
+        self.add_worker_incidents(&mut found, &acceptable).await?;
+        Ok((found, percent))
+    }
+
+    async fn add_worker_incidents(
+        &self,
+        found: &mut Vec<Entry>,
+        acceptable: &AcceptableWaits,
+    ) -> Result<(), Status> {
+        let sees = |queue: &str| self.sees(queue);
+        workers::add_hung(found, self.roster, acceptable, &sees);
+        let declined = self.backend.tally.read(|table| {
+            let tasks = table.declined.values().filter(|task| sees(&task.queue));
+            backlogs::declined_incidents(tasks, acceptable, self.now.wall_ns)
+        });
+        found.extend(declined.await.map_err(to_status)?);
         let holds = self
             .read(|view| Ok(workers::hold_incidents(view, self.now, &sees)))
             .await?;
@@ -171,7 +186,7 @@ impl Detector<'_> {
                 .into_iter()
                 .map(|one| Entry::from(one).with_key_suffix("hold")),
         );
-        Ok((found, percent))
+        Ok(())
     }
 
     /// The incidents that need the failure table, and the percentage of tasks that it covers.
