@@ -2,7 +2,7 @@
 
 import time
 from contextlib import nullcontext
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 
 import pytest
 from driving import result
@@ -74,6 +74,17 @@ def test_in_place_reports_an_exceeded_time_limit(app, caplog):
     with app.in_place():
         slow.submit()
     assert "slow exceeded its time limit" in caplog.text
+
+
+def test_a_task_in_place_has_the_same_times_and_backoff(app):
+    mail = define(app, "mail", expires_in=timedelta(hours=1)).using(
+        not_before=datetime(2100, 1, 1, tzinfo=timezone.utc)
+    )
+    with app.in_place():
+        local = mail.submit(7)
+    remote = mail.submit(7)
+    assert (local.not_before, local.start_by) == (remote.not_before, remote.start_by)
+    assert local.retry_backoff.cap == remote.retry_backoff.cap
 
 
 def test_a_large_batch_is_split_only_on_request(app, caplog):

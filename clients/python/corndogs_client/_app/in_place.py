@@ -15,7 +15,7 @@ from uuid import UUID
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
-from .._protocol import cost_units, wire
+from .._protocol import cost_units, scalars, wire
 from .._runtime import tracing
 from .._runtime.event_loops import now, run_blocking
 from .._runtime.job_context import is_working, job_scope
@@ -186,6 +186,7 @@ class InPlace:
     def _begin(self, request: pb.SubmitTaskRequest) -> Task:
         self._keys.check(request)
         submitted = datetime.now(timezone.utc)
+        not_before = scalars.timestamp(request.not_before) if request.not_before else None
         task = Task(
             uuid=request.uuid or str(uuid.uuid4()),
             queue=request.queue,
@@ -200,6 +201,11 @@ class InPlace:
             keep_result=request.keep_result,
             run=request.run,
             costs=dict(request.costs),
+            not_before=not_before,
+            start_by=(not_before or submitted) + timedelta(seconds=request.expires_in)
+            if request.expires_in > 0
+            else None,
+            retry_backoff=wire.backoff_of(request.retry_backoff) if request.HasField("retry_backoff") else None,
         )
         self.tasks.append(task)
         self._parts[task.uuid] = list(request.after)

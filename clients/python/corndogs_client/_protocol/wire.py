@@ -48,7 +48,7 @@ def retry_after(span: timedelta | None, dead: bool) -> int:
     return 0 if span is None else max(scalars.seconds(span), 1)
 
 
-def _backoff_of(message: queues_pb2.RetryBackoff) -> RetryBackoff:
+def backoff_of(message: queues_pb2.RetryBackoff) -> RetryBackoff:
     return _backoff(message.initial, message.cap, message.factor_percent, message.jitter_percent)
 
 
@@ -93,7 +93,7 @@ def task(
     made.unique_key = message.unique_key
     made.claim_timeout = scalars.duration(message.claim_timeout)
     made.max_attempts = message.max_attempts
-    made.retry_backoff = _backoff_of(message.retry_backoff) if message.HasField("retry_backoff") else None
+    made.retry_backoff = backoff_of(message.retry_backoff) if message.HasField("retry_backoff") else None
     made.last_error = message.last_error
     made.keep_result = message.keep_result
     made.start_by = scalars.timestamp(message.start_by) if message.start_by else None
