@@ -98,8 +98,8 @@ class Saga(Generator):
             return [self.sleep(NEVER_S)] * self.is_local
         caught = [self.caught_failure()] if self.strict and self.chance(0.3) else []
         steps, name, item = self.stage(is_first)
-        if caught and steps[0]["do"] == "wait_signal":
-            # A failure without a policy has no place in the order of events, so an early signal after it has none either.
+        if caught and not self.is_local:
+            # A failure without a policy has no place in the order of events, on which the shared list depends.
             caught[0]["steps"][0].setdefault("max_attempts", 1)
         steps[:0] = caught
         self.program.failures[f"undo-{item}"] = int(self.chance(0.2))

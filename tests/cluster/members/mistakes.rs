@@ -122,7 +122,8 @@ async fn a_wrong_address_in_one_configuration_parts_nobody() {
     cluster.node_mut(1).wait_ready().await;
     wait_until("node 1 leads", async || {
         let said = cluster.run_command(2, &["transfer-leader", "1"]).await;
-        (said.code == Some(0)).then_some(())
+        // Another node may win the election.
+        (said.code == Some(0) && cluster.roles(2).await[&1] == "leader").then_some(())
     })
     .await;
     cluster
