@@ -168,14 +168,14 @@ def run_worker(
 
 def _supervise(command: Sequence[str], workers: int, options: argparse.Namespace) -> int:
     if options.health_port is None:
-        return supervise([command] * workers, options.reload)
+        return supervise(command, workers, options.reload)
     with tempfile.TemporaryDirectory(prefix="corndogs-health-") as directory:
         files = [Path(directory, str(number)) for number in range(workers)]
         try:
             _serve_health(options.health_port, lambda: health_reports.read(files))
         except OSError as error:
             return _report_rejection(error)
-        return supervise([[*command, "--health-file", str(file)] for file in files], options.reload)
+        return supervise(command, workers, options.reload, [["--health-file", str(file)] for file in files])
 
 
 def _serve_health(address: tuple[str, int], check: Callable[[], health.Health]) -> None:

@@ -208,7 +208,7 @@ def test_a_failure_says_why_and_when_to_try_again(server):
             (doubling, timedelta(seconds=4.5), 5 * SECOND),
             (None, timedelta(0), SECOND),
         ]:
-            task = await client.submit(Submit("q", "p", retry_backoff=backoff))
+            task = await client.submit(Submit("q", "p", retry_backoff=backoff, max_attempts=5))
             back = await client.fail(await client.claim(Claim("q")), "it rains", retry_after=retry_after)
             assert (back.uuid, back.current_state, back.attempt) == (task.uuid, "submitted", 1)
             assert (back.last_error, back.timeout, back.payload) == ("it rains", None, b'"p"')

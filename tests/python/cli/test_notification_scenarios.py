@@ -358,7 +358,7 @@ class Stage:
     def __enter__(self):
         self.home.mkdir()
         self.clock = ServerClock(self.home)
-        self.server = Server(self.home, "--notify-url", self.webhook.url, clock=self.clock)
+        self.server = Server(self.home, "--notify-url", self.webhook.url, "--timeout-sweep", "50ms", clock=self.clock)
         self.node = Node(self.server.port)
         while not self.checks():
             self.clock.advance(10)
@@ -412,6 +412,8 @@ def mistakes(home, scenario, wants, is_resolved, has_incident):
 def test_ordinary_use_sends_nothing(tmp_path):
     with serve_webhook() as webhook, Stage(tmp_path / "all", webhook) as stage:
         assert stage.play(HEALTHY, 25) == []
+        # A real worker would not leave the refilled limit unused for half a minute.
+        Queue(stage, "steady_rate_limit").work()
         stage.node.run("overview", "--check")
 
 

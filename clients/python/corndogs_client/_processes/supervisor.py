@@ -92,9 +92,9 @@ def own_command() -> list[str]:
     return [sys.executable, *program, *sys.argv[1:]]
 
 
-def supervise(commands: Sequence[Sequence[str]], reloads: bool) -> int:
-    """Runs a worker for each command until a signal ends them. Returns the exit code."""
-    places = list(map(_ChildProcess, commands))
+def supervise(command: Sequence[str], count: int, reloads: bool, own_options: Sequence[Sequence[str]] = ()) -> int:
+    """Runs `count` workers, optionally each with its own options, until a signal ends them. Returns the exit code."""
+    places = [_ChildProcess([*command, *options]) for options in own_options or [()] * count]
     # Signals are forwarded only between process starts, so that no process misses one.
     signals: list[int] = []
     for signum in (signal.SIGTERM, signal.SIGINT):

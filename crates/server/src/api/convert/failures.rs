@@ -10,7 +10,6 @@ use super::translator::{parse_target, with_report};
 use super::validate::{self, CheckResult, MAX_MESSAGE_BYTES};
 use crate::api::wire::entry_counts::{MAX_COSTS, MAX_QUEUES};
 use crate::proto::{durable, v1alpha1 as api};
-use crate::queue::rules::backoff;
 
 /// The size to which a stack trace is truncated.
 const MAX_STACK_TRACE_BYTES: usize = 8 << 10;
@@ -59,7 +58,7 @@ pub fn translate_fail(
         error_details: request.error_details.map(translate_error_details),
         fallback_backoff: request
             .fallback_backoff
-            .map(|backoff| translate_fallback(backoff, request.fallback_max_attempts))
+            .map(|backoff| backoff_or_default("fallback_backoff", backoff))
             .transpose()?,
         fallback_max_attempts: request.fallback_max_attempts,
         // No step has an invalid name.
@@ -71,19 +70,6 @@ pub fn translate_fail(
         retry_at_ns: request.retry_at,
         effects: None,
     })
-}
-
-/// A function's backoff has the same cap and jitter for tasks that another program has submitted.
-fn translate_fallback(
-    request: api::RetryBackoff,
-    max_attempts: i64,
-) -> CheckResult<durable::Backoff> {
-    let mut given = backoff_or_default("fallback_backoff", request)?;
-    if max_attempts == 0 {
-        let complete = backoff::with_default_cap(given.into());
-        (given.cap_s, given.jitter_percent) = (complete.cap_s, complete.jitter_percent);
-    }
-    Ok(given)
 }
 
 /// Translates a release.

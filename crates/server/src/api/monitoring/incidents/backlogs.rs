@@ -88,6 +88,14 @@ fn is_throttled_on_purpose(queue: &QueueSummary, delay: &Delay) -> bool {
     }
 }
 
+/// Whether tasks wait only for limits, are being claimed, and their number is not growing.
+fn keeps_up_with_limits(queue: &QueueSummary, delay: &Delay) -> bool {
+    !delay.limits.is_empty()
+        && delay.limits.iter().all(|it| it.oversized.is_none())
+        && queue.activity.lately.claimed > 0
+        && !queue.needs.contains(&"growing")
+}
+
 /// Adds incidents for paused and late queues. A minor backlog of a queue with ongoing failures is part of that incident.
 pub fn add(
     incidents: &mut Vec<Entry>,
@@ -133,7 +141,9 @@ pub fn add(
                 true => exceeds(2),
                 false => {
                     exceeds(1)
-                        || waited_ns >= Some(LATE_AFTER_NS) && !incidents.iter().any(is_failing)
+                        || waited_ns >= Some(LATE_AFTER_NS)
+                            && !incidents.iter().any(is_failing)
+                            && !keeps_up_with_limits(queue, delay)
                 }
             };
             if !is_listed {
