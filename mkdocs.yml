@@ -1,4 +1,4 @@
-# The manual's site; docs/README.md describes how to build it. Pages take their titles from their first heading.
+# The manual's site; manual/README.md describes how to build it. Pages take their titles from their first heading.
 site_name: Corndogs
 site_description: >-
   Corndogs is a background job server in a single binary. It needs no database or message broker, and runs on one
@@ -55,58 +55,43 @@ nav:
       - README.md
       - tutorial.md
       - concepts.md
-      - guides/command-line.md
-      - faq.md
+      - operations/production-checklist.md
   - Guides:
+      - guides/submitting-tasks.md
       - guides/workers.md
-      - guides/client-libraries.md
-      - guides/retries.md
-      - guides/dead-letter-queue.md
-      - guides/delayed-tasks.md
-      - guides/schedules.md
-      - guides/unique-tasks.md
       - guides/results.md
-      - guides/finished-tasks.md
+      - guides/retries.md
+      - guides/schedules.md
+      - guides/managing-tasks.md
+      - guides/queues.md
+      - guides/rate-limits.md
+      - guides/fair-scheduling.md
       - guides/workflows.md
       - guides/durable-steps.md
       - guides/step-failures.md
-      - guides/step-branches.md
       - guides/step-messages.md
-      - guides/step-versioning.md
       - guides/batch-handlers.md
       - guides/http-push.md
-      - guides/rate-limits.md
-      - guides/fair-scheduling.md
-      - guides/queues.md
-      - guides/bulk-operations.md
       - guides/outbox.md
       - guides/outbox-orms.md
-      - guides/postgres-connections.md
       - guides/http-api.md
-      - guides/worker-protocol.md
-      - guides/records.md
   - Python:
       - python/README.md
+      - python/production.md
       - python/django-tasks.md
       - python/flask-and-fastapi.md
-      - python/limits.md
-      - python/questions.md
-      - python/production.md
       - python/celery.md
       - python/celery-porting.md
       - Python client library: clients/python/README.md
   - TypeScript:
       - typescript/README.md
       - typescript/steps-and-batches.md
-      - typescript/step-patterns.md
       - typescript/nestjs.md
       - typescript/bullmq.md
       - TypeScript client library: clients/typescript/README.md
   - Go:
       - go/README.md
       - go/steps-and-batches.md
-      - go/limits.md
-      - go/production.md
       - go/river-and-asynq.md
       - Go client library: clients/go/README.md
   - Ruby:
@@ -116,22 +101,18 @@ nav:
       - Rust client library: clients/rust/README.md
   - Operations:
       - operations/install.md
-      - operations/systemd.md
-      - operations/docker.md
       - statefulset/README.md
       - cluster/README.md
       - operations/configuration.md
       - operations/high-availability.md
       - operations/monitoring.md
       - operations/dashboard.md
-      - operations/incidents.md
       - operations/notifications.md
       - operations/alerts.md
       - operations/tracing.md
       - operations/scaling.md
       - operations/autoscaling.md
       - operations/authentication.md
-      - operations/audit-log.md
       - operations/tls.md
       - operations/proxies.md
       - operations/backups.md
@@ -151,8 +132,9 @@ nav:
   - Design:
       - design/guarantees.md
       - design/performance.md
-      - design/background-work.md
-      - design/step-order.md
-      - design/alternatives.md
-      - design/testing.md
       - ARCHITECTURE.md
+      - tests/README.md
+  - Writing a client:
+      - proto/worker-protocol.md
+      - proto/step-order.md
+      - proto/records.md

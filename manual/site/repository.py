@@ -10,7 +10,15 @@ from mkdocs.structure.files import File, Files
 from manual import ROOT
 
 # In the site, these pages have the same path as in the repository.
-OUTSIDE_PAGES = ("statefulset/README.md", "cluster/README.md", "clients/*/README.md", "ARCHITECTURE.md", "CHANGELOG.md")
+OUTSIDE_PAGES = (
+    "statefulset/README.md",
+    "cluster/README.md",
+    "clients/*/README.md",
+    "proto/*.md",
+    "tests/README.md",
+    "ARCHITECTURE.md",
+    "CHANGELOG.md",
+)
 
 # Code is matched so that it is skipped. The groups are the start and the path of a link or a link definition.
 _CODE_OR_LINK = re.compile(

@@ -275,8 +275,9 @@ def test_queues_take_turns_orders_and_short_pauses(start, clock):
 
 
 def test_the_page_does_what_it_says(corndogs, tmp_path, monkeypatch):
-    page = (Path(__file__).parents[3] / "docs" / "python" / "limits.md").read_text(encoding="utf-8")
-    program, limits = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+    page = (Path(__file__).parents[3] / "docs" / "python" / "README.md").read_text(encoding="utf-8")
+    section = page.split("\n## Rate limits and quotas\n")[1].partition("\n## ")[0]
+    program, limits = re.findall(r"```python\n(.*?)```", section, re.DOTALL)
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop" / "model.py").write_text(MODEL, encoding="utf-8")
     (tmp_path / "shop" / "chat.py").write_text(program, encoding="utf-8")

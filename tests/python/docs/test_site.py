@@ -17,14 +17,22 @@ from manual.anchors import PageAnchors
 
 pytestmark = pytest.mark.slow
 
-OUTSIDE_DOCS = ["statefulset/README.md", "cluster/README.md", "clients/*/README.md", "ARCHITECTURE.md", "CHANGELOG.md"]
+OUTSIDE_DOCS = [
+    "statefulset/README.md",
+    "cluster/README.md",
+    "clients/*/README.md",
+    "proto/*.md",
+    "tests/README.md",
+    "ARCHITECTURE.md",
+    "CHANGELOG.md",
+]
 # The source file of each page, by its path in the site.
 PAGES = {
     **{path.relative_to(ROOT / "docs").as_posix(): path for path in ROOT.glob("docs/**/*.md")},
     **{path.relative_to(ROOT).as_posix(): path for pattern in OUTSIDE_DOCS for path in ROOT.glob(pattern)},
 }
 # A page that the search must find, by query. No page contains "deduplicating", so that query needs stemming.
-FOUND = {"deduplicating": "guides/unique-tasks/", "web UI": "faq/", "backoff": "guides/retries/"}
+FOUND = {"deduplicating": "guides/submitting-tasks/", "web UI": "operations/dashboard/", "backoff": "guides/retries/"}
 
 
 def run(*arguments):

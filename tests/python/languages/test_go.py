@@ -88,7 +88,7 @@ def test_what_the_pages_show_works(shop):
     assert runs == ["go run ./cmd/worker", "go run ./cmd/submit"]
     others = {page.name: shop.write(page)[1] for page in PAGES.glob("*.md") if page.name != "README.md"}
     # Only the rivals' code isn't compiled.
-    assert (nameless, others) == (0, {"limits.md": 0, "production.md": 0, "river-and-asynq.md": 2, "steps-and-batches.md": 0})
+    assert (nameless, others) == (0, {"river-and-asynq.md": 2, "steps-and-batches.md": 0})
     shutil.copytree(Path(__file__).with_name("go_pages"), shop.home, dirs_exist_ok=True)
     assert shop.run(f"{shop.run('go env GOROOT').strip()}/bin/gofmt -d .") == ""
     shop.run("go build -o bin/ ./cmd/...")

@@ -89,9 +89,10 @@ def project(tmp_path, server):
 
 
 def test_tasks_are_functions(project):
-    text, code = project.write("README.md")
-    submits, album, *tests = code
-    project.work(text)
+    _, code = project.write("README.md")
+    # The client's test_limited.py runs the third block.
+    submits, album, _, *tests = code
+    project.work(project.write("README.md", "Defining, submitting and running tasks")[0])
     assert project.script(submits) == "dog.jpg with 100 pixels\n"
     (project.home / "shop" / "albums.py").write_text(album, encoding="utf-8")
     project.run("-m", "shop.albums")
@@ -105,7 +106,6 @@ def test_tasks_are_functions(project):
 def test_workers_in_production(project):
     """The module that imports all others, and the command of the unit."""
     project.write("README.md")
-    project.write("questions.md")
     text, _ = project.write("production.md")
     for line in re.findall(r"^    (corndogs-schedules .*)$", text, re.MULTILINE):
         assert project.command(line).wait(PATIENCE) == 0
@@ -120,7 +120,7 @@ def test_workers_in_production(project):
 
 def test_questions(project):
     project.write("README.md")
-    text, _ = project.write("questions.md")
+    text, _ = project.write("README.md", "Human approvals")
     project.work(text)
     assert project.script("""
         import os

@@ -1,4 +1,4 @@
-/** Runs the workflows of docs/typescript/step-patterns.md. */
+/** Runs the workflows of docs/typescript/steps-and-batches.md. */
 
 import assert from "node:assert/strict";
 import type { Submission } from "corndogs-client";

@@ -1,4 +1,4 @@
-/** The outside world of docs/typescript/step-patterns.md. */
+/** The outside world of docs/typescript/steps-and-batches.md. */
 
 export const calls: string[] = [];
 

@@ -1,4 +1,4 @@
-// Package model stands in for the provider that docs/go/limits.md asks. It refuses the first question.
+// Package model stands in for the provider that docs/go/README.md asks. It refuses the first question.
 package model
 
 import (
