@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the chart on the Kubernetes cluster that CORNDOGS_TEST_KUBECONFIG names; needs kubectl. See docs/design/testing.md.
+# Tests the chart on the Kubernetes cluster that CORNDOGS_TEST_KUBECONFIG names; needs kubectl. See tests/README.md.
 #   CORNDOGS_TEST_KUBECONFIG=FILE tests/kubernetes.sh [pytest arguments]                             needs only a control plane
 #   CORNDOGS_TEST_KUBECONFIG=FILE CORNDOGS_TEST_IMAGE=IMAGE tests/kubernetes.sh [pytest arguments]   the lifecycle under load
 set -euo pipefail

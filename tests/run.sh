@@ -6,7 +6,7 @@
 #   Rust:    engine unit e2e cluster rust
 #   pytest:  python clients alerts backups cli dashboard docs kubernetes languages packages postgres protocol
 #   others:  lowest-versions simulation jepsen-lite applications
-# docs/design/testing.md describes them.
+# tests/README.md describes them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/parts.sh

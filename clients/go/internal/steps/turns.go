@@ -22,7 +22,7 @@ const (
 	afterAll   wire.Int      = math.MaxInt64
 )
 
-// turns decides which operation returns next; see docs/design/step-order.md.
+// turns decides which operation returns next; see proto/step-order.md.
 type turns struct {
 	operations []*Operation
 	// The goroutines that have left an operation and have not entered another, and the latest of them.

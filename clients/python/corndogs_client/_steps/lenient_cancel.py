@@ -1,6 +1,6 @@
 """The rules of `handles_cancel=True`, under which a handler may compensate outside `uncancelable`.
 
-The worker must then guess which steps are compensations; see docs/design/step-order.md. The strict rule needs none of this.
+The worker must then guess which steps are compensations; see proto/step-order.md. The strict rule needs none of this.
 """
 
 import sys

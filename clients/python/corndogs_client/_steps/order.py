@@ -1,4 +1,4 @@
-"""Decides which of a handler's concurrent operations returns next; see docs/design/step-order.md."""
+"""Decides which of a handler's concurrent operations returns next; see proto/step-order.md."""
 
 import asyncio
 import concurrent.futures

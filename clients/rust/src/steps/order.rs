@@ -1,4 +1,4 @@
-//! The numbers of a task's values, which determine the order of a replay; see docs/design/step-order.md.
+//! The numbers of a task's values, which determine the order of a replay; see proto/step-order.md.
 
 use std::collections::{BTreeMap, HashSet};
 

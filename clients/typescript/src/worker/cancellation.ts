@@ -1,4 +1,4 @@
-/** Passes a task's cancellation to every branch of its handler; see docs/design/step-order.md. */
+/** Passes a task's cancellation to every branch of its handler; see proto/step-order.md. */
 
 import type { Canceled } from "../errors.js";
 import type * as wire from "../wire.js";

@@ -1,6 +1,6 @@
 /**
  * The rules of `handlesCancel: true`, under which a handler may compensate outside `uncancelable`. The worker must then
- * guess which steps are compensations; see docs/design/step-order.md. The strict rule needs none of this.
+ * guess which steps are compensations; see proto/step-order.md. The strict rule needs none of this.
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";

@@ -1,4 +1,4 @@
-/** The order in which a handler's concurrent operations return; see docs/design/step-order.md. */
+/** The order in which a handler's concurrent operations return; see proto/step-order.md. */
 
 import type * as wire from "../wire.js";
 

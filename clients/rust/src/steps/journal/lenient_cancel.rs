@@ -1,5 +1,5 @@
 //! The rules of `Job::handle_cancel`, under which a handler may compensate outside `uncancelable`. The worker must then
-//! guess which steps are compensations; see docs/design/step-order.md. The strict rule needs none of this.
+//! guess which steps are compensations; see proto/step-order.md. The strict rule needs none of this.
 
 use super::{Journal, State, current_step};
 use crate::Error;

@@ -1,4 +1,4 @@
-//! Decides which operation continues next, or which call they need; see docs/design/step-order.md.
+//! Decides which operation continues next, or which call they need; see proto/step-order.md.
 
 use std::time::Duration;
 

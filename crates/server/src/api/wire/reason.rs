@@ -7,7 +7,7 @@ use tonic::{Code, Status};
 /// The gRPC trailer and HTTP header that contains the reason.
 pub const REASON_HEADER: &str = "corndogs-reason";
 
-/// A cause that its status code alone does not identify. `docs/guides/http-api.md` describes them.
+/// A cause that its status code alone does not identify. `docs/reference/errors.md` describes them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     ClusterVersion,
