@@ -117,7 +117,7 @@ func First(ctx context.Context, name string, alternatives ...Awaited) (winner st
 		if err := journal.CheckWinner(waits[at].Name); err != nil {
 			return err
 		}
-		if err = alternatives[at].resolve(journal); err != ErrCanceled {
+		if err = alternatives[at].resolve(journal, own); err != ErrCanceled {
 			winner = waits[at].Name
 		}
 		return err
@@ -161,9 +161,9 @@ func (a Awaited) within(timeout time.Duration) Awaited {
 	return a
 }
 
-func (a Awaited) resolve(journal *steps.Journal) error {
+func (a Awaited) resolve(journal *steps.Journal, own *steps.Operation) error {
 	switch step := journal.Find(a.wait.Name); {
-	case step.Source == wire.FromCanceled:
+	case step.Source == wire.FromCanceled, a.wait.CancelChild == "" && own.PassesCancel(step):
 		return journal.RaiseCancel()
 	case step.Source == wire.FromTimeout && !a.wait.IsSleep:
 		return journal.Raise(step, Dead(fmt.Errorf("step %q: %w", step.Name, ErrWaitTimeout)))
@@ -214,7 +214,7 @@ func awaitAll(ctx context.Context, name string, all ...Awaited) (errs []error, e
 			return err
 		}
 		for _, awaited := range all {
-			errs = append(errs, awaited.resolve(journal))
+			errs = append(errs, awaited.resolve(journal, own))
 		}
 		return nil
 	})

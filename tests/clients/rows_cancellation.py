@@ -76,3 +76,14 @@ def row_95_a_canceled_task_publishes_only_inside_uncancelable(trial):
     worker.do("cancel", uuid=uuid)
     trial.ends(uuid, "canceled")
     assert {"inside", "outside"} & set(saved(worker, uuid)) == {"inside"}
+
+
+@strict
+def row_95_awaiting_a_compensating_child_outside_uncancelable_raises_the_cancellation(trial):
+    worker = trial.worker(functions=FUNCTIONS)
+    child = {"do": "call", "name": "undo", "queue": trial.queue, "steps": [wait("never")]}
+    start = {"do": "uncancelable", "steps": [{**child, "do": "start"}]}
+    uuid = trial.submit(saga(wait("go"), then=[start, child]), function="strict", maxAttempts=1)
+    suspended_on(trial, uuid, "go")
+    worker.do("cancel", uuid=uuid)
+    trial.ends(uuid, "canceled")

@@ -93,6 +93,16 @@ func (o *Operation) awaitsCancel() bool {
 	return o.OnCancel == wire.Always || o.OnCancel == wire.Strict
 }
 
+// PassesCancel reports whether a child's outcome stands for the task's cancellation. The server saves a canceled child's
+// own outcome if that child began after it.
+func (o *Operation) PassesCancel(step wire.Step) bool {
+	if step.ChildOutcome != "canceled" || !o.journal.IsStrict() || !o.awaitsCancel() {
+		return false
+	}
+	marker := o.journal.Find(branchesMarker)
+	return marker.Source != "" && step.Number > marker.Number
+}
+
 // releaseCancelIfDue lets the held operations return, or else waits for a change.
 func (o *Operation) releaseCancelIfDue() {
 	j, quiet := o.journal, settleFor

@@ -6,7 +6,7 @@ from datetime import timedelta
 from typing import Any, NamedTuple
 
 from .._proto import corndogs_pb2 as pb
-from .._proto.steps_pb2 import SaveStepRequest, Step
+from .._proto.steps_pb2 import ON_CANCEL_DEFER, SaveStepRequest, Step
 from .._protocol import scalars, wire
 from ..errors import Canceled, ChildFailed, ChildResultMissing, StepError, WaitTimeout
 from ..model import DefaultPriority, Submit
@@ -226,7 +226,7 @@ class Waits:
         source = next(source for kind, source in _SOURCES.items() if isinstance(event, kind))
         step = step_values.written_by(self._uuid, self._journal.values[event.name], source, "timeout", "canceled")
         child = f"the child task {step.name!r} ({step.child_uuid}) is {step.child_outcome}"
-        if step.source == "canceled":
+        if step.source == "canceled" or self._passes_cancel(step):
             return Canceled()
         if step.source != source:
             return WaitTimeout(f"the wait for {step.name!r} timed out")
@@ -236,6 +236,12 @@ class Waits:
         if step.child_error:
             return ChildResultMissing(f"{child}, but its result is missing: {step.child_error}", step.child_uuid)
         return None
+
+    def _passes_cancel(self, step: Step) -> bool:
+        """The server saves a canceled child's own outcome if that child began after the task's cancellation."""
+        journal, marker = self._journal, self._journal.values.get(BRANCHES)
+        is_late = marker is not None and step.child_outcome == "canceled" and step.number > marker.number
+        return is_late and journal.is_strict and journal.on_cancel() != ON_CANCEL_DEFER
 
     async def _decoded(self, event: Signal | Message | Child) -> Any:
         """Decodes a value. If that fills in defaults, which may be random, saves them for the replays."""

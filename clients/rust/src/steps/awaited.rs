@@ -104,6 +104,9 @@ impl Winner {
         let step = step.ok_or_else(|| journal.unusable(&wait.name, "it has no value"))?;
         match step.source.as_str() {
             Source::CANCELED => return Err(journal.raise(&step, Error::Canceled)),
+            _ if journal.passes_cancel(wait, &step) => {
+                return Err(journal.raise(&step, Error::Canceled));
+            }
             Source::TIMEOUT => {}
             _ => journal.check_source(&step, Source::of(wait))?,
         }

@@ -8,7 +8,7 @@ import { jsonOf } from "../values.js";
 import * as wire from "../wire.js";
 import type { Cancellation } from "./cancellation.js";
 import type { Journal } from "./journal.js";
-import type { Operation } from "./order.js";
+import { BRANCHES, type Operation } from "./order.js";
 import { winnerOf } from "./races.js";
 import type { Scheduler } from "./scheduler.js";
 import type { Alternative, Child, WaitOptions } from "./step-types.js";
@@ -231,12 +231,20 @@ export class Waits {
       errors.addSaved(error, step);
   }
 
+  /** The server saves a canceled child's own outcome if that child began after the task's cancellation. */
+  #passesCancel({ childOutcome, number }: wire.Step): boolean {
+    const { context, values } = this.#journal;
+    const isLate = childOutcome === "canceled" && Number(number ?? 0) > Number(values.get(BRANCHES)?.number ?? Infinity);
+    return isLate && context.isStrict && this.#steps.onCancel() !== "ON_CANCEL_DEFER";
+  }
+
   async #valueOf(name: string, event: Event): Promise<unknown> {
     const journal = this.#journal;
     const step = journal.values.get(name) as wire.Step;
     const { source, childUuid = "", childOutcome = "", childError } = step;
     if (source === "canceled") throw new Canceled(`step ${name}: the task was canceled`);
     if ("cancelChild" in event) return decodeStep(journal, step, "child").then(() => childOutcome !== "completed");
+    if (this.#passesCancel(step)) throw new Canceled(`step ${name}: the task was canceled`);
     if ("sleep" in event) return decodeStep(journal, step, "timeout");
     if ("definition" in event) {
       const message = `step ${name}: the child task ${childUuid} is ${childOutcome}${childError ? `: ${childError}` : ""}`;

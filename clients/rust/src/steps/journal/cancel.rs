@@ -7,7 +7,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use super::{Journal, State, current_step};
-use crate::proto::{CaughtError, OnCancel};
+use crate::proto::{CaughtError, OnCancel, Step, Wait};
 use crate::steps::ledger::BRANCHES;
 
 /// How long a spawned branch may take from one compensation to its next, once the handler has ended.
@@ -97,6 +97,15 @@ impl Journal {
             Rule::Lenient if state.has_order && !state.cancel.was_raised => OnCancel::Always,
             Rule::Lenient => OnCancel::Raise,
         }
+    }
+
+    /// The server saves a canceled child's own outcome if that child began after the task's cancellation.
+    pub fn passes_cancel(&self, wait: &Wait, step: &Step) -> bool {
+        let follows = |marker: Step| step.number > marker.number;
+        step.child_outcome == "canceled"
+            && wait.on_cancel() != OnCancel::Defer
+            && self.is_strict()
+            && self.find(BRANCHES).is_some_and(follows)
     }
 
     /// Keeps an older server from postponing a strict cancellation because of these errors.
