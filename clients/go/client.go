@@ -66,7 +66,8 @@ type Client struct {
 	nodes   *nodes.Nodes
 	inPlace *inPlace
 
-	warned *warnings
+	warned     *warnings
+	collisions *collisions
 }
 
 // Open creates a client for the given nodes. Without addresses, it uses CORNDOGS_ADDRESS, or else localhost. The client
@@ -86,7 +87,7 @@ func OpenWith(config Config) (*Client, error) {
 	if config.RetryFor < 0 || config.TryTimeout < 0 {
 		return nil, errorf(ErrInvalid, "RetryFor and TryTimeout must not be negative")
 	}
-	client := &Client{config: config, warned: &warnings{}}
+	client := &Client{config: config, warned: &warnings{}, collisions: &collisions{}}
 	options := nodes.Options{
 		Addresses:  config.Addresses,
 		Token:      config.Token,

@@ -114,8 +114,12 @@ func (f *Func[A, R]) Submit(ctx context.Context, client *Client, arguments A, op
 	return Pending[R]{task, client, collisionError(&submission.settings.request, task)}, err
 }
 
-// Result is like [Result], with the result type of this definition.
+// Result is like [Result], with the result type of this definition. It returns [ErrResultMissing] if a submit of this
+// definition has returned that task of another function to the client, which remembers its last 10,000 such collisions.
 func (f *Func[A, R]) Result(ctx context.Context, client *Client, uuid string) (R, error) {
+	if err := client.collisions.find(f.name, uuid); err != nil {
+		return *new(R), err
+	}
 	return Result[R](ctx, client, uuid)
 }
 

@@ -26,7 +26,7 @@ import (
 // Child tasks run in place too. Whenever all of a submit's tasks wait, a virtual clock jumps to the next deadline or
 // input; see [InPlaceSignalAt]. A batch has one task.
 func OpenInPlace(register func(*Worker), options ...WorkerOption) *Client {
-	client := &Client{warned: &warnings{}}
+	client := &Client{warned: &warnings{}, collisions: &collisions{}}
 	client.inPlace = &inPlace{warn: client.warnOnce, byUUID: map[string]*recordedTask{}, byKey: map[queueKey]*keyUsers{}}
 	if register != nil {
 		client.inPlace.worker = NewWorker(client, options...)

@@ -64,7 +64,7 @@ func (s settings) with(options []Option) settings {
 // fallbacks returns the retry policy that a definition declares, for tasks that were submitted without one.
 func (s *settings) fallbacks() (backoff wire.Backoff, maxAttempts wire.Int) {
 	if !s.request.QueueRetryBackoff && s.request.RetryBackoff.Initial > 0 {
-		backoff = *s.completeBackoff()
+		backoff = *s.request.RetryBackoff
 	}
 	if !s.request.QueueMaxAttempts {
 		maxAttempts = s.request.MaxAttempts
@@ -72,8 +72,8 @@ func (s *settings) fallbacks() (backoff wire.Backoff, maxAttempts wire.Int) {
 	return backoff, maxAttempts
 }
 
-// completeBackoff adds the default cap and jitter if neither a cap nor the attempts were chosen. For a submit, the server
-// does that, because the queue may set the attempts.
+// completeBackoff adds the default cap and jitter to a step's policy that has neither a cap nor attempts. For a submit,
+// the server does that, because the queue may set the attempts.
 func (s *settings) completeBackoff() *wire.Backoff {
 	backoff := *s.request.RetryBackoff
 	if s.request.QueueMaxAttempts && backoff.Cap == 0 {
@@ -192,7 +192,7 @@ func unique(key, mode string) Option {
 }
 
 // SharesKey declares that tasks of other functions use the same [Unique] key on purpose. Without it, a submit that meets
-// such a task logs a warning, and its [Pending.Result] returns [ErrResultMissing].
+// such a task logs a warning, and [Pending.Result] and [Func.Result] return [ErrResultMissing] for it.
 func SharesKey() Option {
 	return option(func(s *settings) { s.sharesKey = true })
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
-func TestBackoffWithoutCapOrAttemptsGetsTheDefaultCap(t *testing.T) {
+func TestStepBackoffWithoutCapOrAttemptsGetsTheDefaultCap(t *testing.T) {
 	job := &Job{journal: steps.New(&memory.Task{}, &wire.Task{})}
 	for want, options := range map[wire.Backoff][]Option{
 		{Initial: 10, Cap: 3600, JitterPercent: 20}:   {Backoff{Initial: 10 * time.Second}},
@@ -17,10 +17,16 @@ func TestBackoffWithoutCapOrAttemptsGetsTheDefaultCap(t *testing.T) {
 		{Initial: 10, Cap: 60}:                        {Backoff{Initial: 10 * time.Second, Cap: time.Minute}},
 		{Initial: 10}:                                 {Backoff{Initial: 10 * time.Second}, MaxAttempts(25)},
 	} {
-		defined := defaults("test").with(options)
-		fallback, _ := defined.fallbacks()
-		if retry, _, err := job.stepPolicy(t.Context(), "step", options); err != nil || *retry.Backoff != want || fallback != want {
-			t.Errorf("got %+v for a step and %+v as a fallback, want %+v (%v)", retry.Backoff, fallback, want, err)
+		if retry, _, err := job.stepPolicy(t.Context(), "step", options); err != nil || *retry.Backoff != want {
+			t.Errorf("got %+v, want %+v (%v)", retry.Backoff, want, err)
 		}
+	}
+}
+
+// A task without a policy never has the default attempts, and its queue may have set others.
+func TestFallbackBackoffGetsNoDefaultCap(t *testing.T) {
+	defined := defaults("test").with([]Option{Backoff{Initial: 10 * time.Second}})
+	if fallback, _ := defined.fallbacks(); fallback != (wire.Backoff{Initial: 10}) {
+		t.Errorf("got %+v", fallback)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
@@ -47,6 +48,36 @@ func collisionError(request *wire.Submit, task TaskInfo) error {
 	}
 	return errorf(ErrResultMissing, "%s was not submitted, because task %s of %s has its unique key %q; %s",
 		request.Metadata[functionKey], task.UUID, task.Function, request.UniqueKey, collisionRemedy)
+}
+
+const maxCollisions = 10_000
+
+// collisions holds the errors of recent submits. A uuid alone can't reveal one, because the task's own submit returns it too.
+type collisions struct {
+	mu            sync.Mutex
+	recent, older map[functionAndTask]error
+}
+
+type functionAndTask struct{ function, uuid string }
+
+func (c *collisions) record(request *wire.Submit, task TaskInfo) {
+	err := collisionError(request, task)
+	if err == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.recent == nil || len(c.recent) == maxCollisions {
+		c.recent, c.older = map[functionAndTask]error{}, c.recent
+	}
+	c.recent[functionAndTask{request.Metadata[functionKey], task.UUID}] = err
+}
+
+func (c *collisions) find(function, uuid string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	key := functionAndTask{function, uuid}
+	return cmp.Or(c.recent[key], c.older[key])
 }
 
 func (c *Client) warnIfOwnKey(ctx context.Context, request *wire.Submit, returned *wire.Task) {

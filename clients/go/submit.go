@@ -49,6 +49,7 @@ func (c *Client) submit(ctx context.Context, request *wire.Submit) (TaskInfo, er
 	c.warnIfOwnKey(ctx, request, answer.Task)
 	task := infoOf(answer.Task)
 	task.Existing = answer.Existing
+	c.collisions.record(request, task)
 	return task, nil
 }
 
@@ -87,6 +88,7 @@ func (c *Client) submitMany(ctx context.Context, requests []*wire.Submit) ([]Tas
 		call.RestorePayload(task, requests[at])
 		tasks[at] = infoOf(task)
 		tasks[at].Existing = requests[at].UniqueKey != "" && !strings.EqualFold(task.UUID, requests[at].UUID)
+		c.collisions.record(requests[at], tasks[at])
 	}
 	return tasks, nil
 }

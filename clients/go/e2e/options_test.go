@@ -53,6 +53,21 @@ func TestCollidingSubmitsWarnOnceAndHaveNoResult(t *testing.T) {
 	}
 }
 
+func TestCollidingTasksOfABatchHaveNoResult(t *testing.T) {
+	ctx := begin(t)
+	server := open(t, corndogs.Config{Logger: (&logged{}).logger()}, corndogstest.Start(t))
+	for _, client := range []*corndogs.Client{server, corndogstest.InPlace(t, arithmetic)} {
+		tasks := must(client.SubmitMany(ctx, double.With(number{1}, orderKey), triple.With(number{1}, orderKey), double.With(number{2})))(t)
+		if client == server {
+			corndogstest.Work(t, client, arithmetic)
+		}
+		is(t, errorOf(triple.Result(ctx, client, tasks[1].UUID)), corndogs.ErrResultMissing)
+		equal(t, must(double.Result(ctx, client, tasks[0].UUID))(t), 2)
+		// Without a collision, a definition only supplies the type.
+		equal(t, must(triple.Result(ctx, client, tasks[2].UUID))(t), 4)
+	}
+}
+
 type numbered struct{ ID int }
 
 func (n numbered) TaskOptions() []corndogs.Option {
