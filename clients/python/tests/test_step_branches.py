@@ -10,6 +10,7 @@ import pytest
 from driving import SECOND, eventually, result
 
 from corndogs_client import App, CancelAt, Canceled, Signal, SignalAt, StepFailed, current_job
+from corndogs_client._steps import own_turns
 
 needs_groups = pytest.mark.skipif(sys.version_info < (3, 11), reason="optional: needs asyncio.TaskGroup")
 
@@ -208,3 +209,14 @@ def test_a_replay_takes_few_turns_of_a_busy_event_loop(app):
         result(app, wide.submit())
     # Each step used to take a dozen.
     assert spans[1] < 300
+
+
+def test_a_call_soon_that_was_saved_during_own_turns_keeps_working():
+    async def handler():
+        await own_turns.begin()
+        call_soon, called = asyncio.get_running_loop().call_soon, asyncio.Event()
+        await asyncio.sleep(0.001)
+        call_soon(called.set)
+        await asyncio.wait_for(called.wait(), 5)
+
+    asyncio.run(handler())

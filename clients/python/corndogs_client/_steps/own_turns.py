@@ -24,29 +24,38 @@ async def begin() -> None:
     if hasattr(loop, "__dict__") and "call_soon" not in vars(loop):
         resumed, queue = loop.create_future(), _Queue(loop)
         queue.call_soon(lambda: None if resumed.done() else resumed.set_result(None))
-        loop.call_soon(queue.run)
         await resumed
 
 
 class _Queue:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._loop = loop
+        self._loop, self._call_in_loop = loop, loop.call_soon
         self._handles: deque[asyncio.Handle] = deque()
+        self._is_scheduled = False
 
     def call_soon(
         self, callback: Callable[..., object], *args: Any, context: contextvars.Context | None = None
     ) -> asyncio.Handle:
         self._handles.append(handle := asyncio.Handle(callback, args, self._loop, context))
+        # The current run may not get to it: the caller may have saved this method, or may nest the loop with nest_asyncio.
+        self._schedule()
         return handle
 
-    def run(self) -> None:
-        until = now() + _SLICE_S
-        vars(self._loop)["call_soon"] = self.call_soon
+    def _schedule(self) -> None:
+        if self._handles and not self._is_scheduled:
+            self._is_scheduled = True
+            self._call_in_loop(self._run)
+
+    def _run(self) -> None:
+        self._is_scheduled = False
+        until, attributes = now() + _SLICE_S, vars(self._loop)
+        is_outermost = "call_soon" not in attributes
+        attributes.setdefault("call_soon", self.call_soon)
         try:
             while self._handles and now() < until:
                 if not (handle := self._handles.popleft()).cancelled():
                     handle._run()
         finally:
-            del vars(self._loop)["call_soon"]
-            if self._handles:
-                self._loop.call_soon(self.run)
+            if is_outermost:
+                del attributes["call_soon"]
+            self._schedule()
