@@ -2,14 +2,16 @@
 
 import asyncio
 import functools
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, contextmanager
 from contextvars import ContextVar
 
 import pytest
-from driving import address, result
+from driving import SECOND, address, eventually, result
 from servers import PATIENCE
 
-from corndogs_client import App, Dead, TaskFailed
+from corndogs_client import App, Dead, Suspended, TaskFailed, current_job
 
 session = ContextVar("session")
 
@@ -139,3 +141,63 @@ def test_a_wrapper_may_run_its_own_event_loop_or_return_the_coroutine(app):
     functions = [app.task(name=f"f{at}", keep_result=True)(each) for at, each in enumerate([runs, returns])]
     with app.working():
         assert [result(app, function.submit(2)) for function in functions] == [4, 4]
+
+
+@pytest.mark.parametrize("kind", [StopIteration, TimeoutError, SystemExit, Suspended])
+def test_an_async_around_sees_the_error_of_an_ordinary_function(app, shared_server, kind):
+    seen, raised = [], []
+
+    @asynccontextmanager
+    async def around():
+        try:
+            yield
+        except BaseException as error:
+            seen.append(error)
+            raise
+
+    app = App(app.name, address(shared_server), around=around)
+
+    @app.task(max_attempts=1)
+    def fail() -> None:
+        try:
+            if kind is Suspended:
+                current_job().sleep("nap", 3600 * SECOND)
+            raise kind
+        except kind as error:
+            raised.append(error)
+            raise
+
+    with app.working():
+        task = fail.submit()
+        eventually(lambda: seen and app.client.get(task).status in ("dead", "suspended"))
+    assert seen == raised
+
+
+def test_a_task_runs_in_place_while_the_loop_of_the_open_lifespan_is_idle():
+    """An async fixture leaves its loop like this during an ordinary test."""
+    app, _, coroutine = app_with_pool("shop", None, [], is_async=True)
+    loop, lifespan, results = asyncio.new_event_loop(), app.lifespan(), []
+    loop.run_until_complete(lifespan.__aenter__())
+    with app.in_place():
+        thread = threading.Thread(target=lambda: results.append(app.result(coroutine.submit())), daemon=True)
+        thread.start()
+        thread.join(PATIENCE)
+    assert results == ["session of pool"]
+    loop.run_until_complete(lifespan.__aexit__(None, None, None))
+    loop.close()
+
+
+def test_threads_do_not_share_a_lifespan_that_ends_with_one_submit():
+    app, *_ = app_with_pool("shop", None, [], is_async=True)
+    has_started = threading.Event()
+
+    @app.task
+    async def nap(seconds: float) -> None:
+        has_started.set()
+        await asyncio.sleep(seconds)
+
+    with app.in_place(), ThreadPoolExecutor() as pool:
+        first = pool.submit(nap.submit, 0.1)
+        has_started.wait(PATIENCE)
+        nap.submit(0.2)
+        first.result()

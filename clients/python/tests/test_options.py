@@ -1,5 +1,6 @@
 """Options that two functions share, or that act differently in place, cause a warning."""
 
+import asyncio
 import time
 from contextlib import nullcontext
 from datetime import datetime, timedelta, timezone
@@ -7,7 +8,7 @@ from datetime import datetime, timedelta, timezone
 import pytest
 from driving import result
 
-from corndogs_client import InvalidArgument, ResultMissing, RetryBackoff
+from corndogs_client import InvalidArgument, ResultMissing, RetryBackoff, current_job
 from corndogs_client._runtime.warn_once import warn_once
 
 
@@ -55,6 +56,34 @@ def test_a_handler_that_submits_its_own_key_creates_no_task(app, caplog, is_in_p
     with app.in_place() if is_in_place else app.working():
         assert result(app, poll.submit(7))
     assert "poll submitted poll with its own task's unique key" in caplog.text
+
+
+def test_concurrent_submits_of_one_key_have_results_in_place(app):
+    @app.task(unique="report", keep_result=True)
+    async def report() -> int:
+        await asyncio.sleep(0)
+        return 7
+
+    async def request():
+        return await app.aresult(await report.asubmit())
+
+    async def requests():
+        return await asyncio.gather(request(), request())
+
+    with app.in_place():
+        assert asyncio.run(requests()) == [7, 7]
+
+
+def test_a_child_in_place_does_not_inherit_shares_key(app, caplog):
+    charge, reserve = (define(app, name, unique=lambda order: f"order-{order}") for name in ("charge", "reserve"))
+
+    @app.task(unique="checkout", shares_key=True)
+    def checkout() -> None:
+        current_job().call_all("parts", [charge.task(7), reserve.task(7)])
+
+    with app.in_place():
+        checkout.submit()
+    assert "used the same unique key" in caplog.text
 
 
 @pytest.mark.parametrize(

@@ -12,12 +12,15 @@ from contextlib import (
     asynccontextmanager,
     suppress,
 )
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 T = TypeVar("T")
 
 Manager = AbstractContextManager[Any] | AbstractAsyncContextManager[Any]
 Context = Callable[[], Manager]
+
+_Outcome = tuple[Any, BaseException | None]
+"""Errors pass as values: a future rejects StopIteration and replaces TimeoutError, and SystemExit would stop the loop."""
 
 
 def as_async(manager: Manager) -> AbstractAsyncContextManager[Any]:
@@ -44,32 +47,35 @@ def call_within(manager: Manager, call: Callable[[], T], loop: asyncio.AbstractE
             return call()
         return None
     entered: Future[contextvars.Context | None] = Future()
-    ended: Future[T] = Future()
+    ended: Future[_Outcome] = Future()
 
-    async def hold() -> T | None:
-        async with manager:
-            entered.set_result(contextvars.copy_context())
-            return await asyncio.wrap_future(ended)
-        return None
+    async def hold() -> _Outcome:
+        try:
+            async with manager:
+                entered.set_result(contextvars.copy_context())
+                value, error = await asyncio.wrap_future(ended)
+                if error is not None:
+                    raise error
+                return value, None
+        except BaseException as raised:
+            return None, raised
+        return None, None
 
     held = asyncio.run_coroutine_threadsafe(hold(), loop)
     held.add_done_callback(lambda _: None if entered.done() else entered.set_result(None))
-    if (context := _result(entered, loop)) is not None and ended.set_running_or_notify_cancel():
+    if (context := result_in(loop, entered)) is not None and ended.set_running_or_notify_cancel():
         try:
-            ended.set_result(context.run(call))
-        except Exception as error:
-            ended.set_exception(error)
-        except BaseException:
-            # In a task, SystemExit would stop the whole loop.
-            ended.set_exception(asyncio.CancelledError())
-            with suppress(Exception, asyncio.CancelledError):
-                _result(held, loop)
-            raise
-    return _result(held, loop)
+            ended.set_result((context.run(call), None))
+        except BaseException as raised:
+            ended.set_result((None, raised))
+    value, error = result_in(loop, held)
+    if error is not None:
+        raise error
+    return cast(T, value)
 
 
-def _result(future: "Future[T]", loop: asyncio.AbstractEventLoop) -> T:
-    # A task process stops its loop while an ordinary function runs.
+def result_in(loop: asyncio.AbstractEventLoop, future: "Future[T]") -> T:
+    """Waits for work in a loop, which a task process or a test stops while an ordinary function runs."""
     return future.result() if loop.is_running() else loop.run_until_complete(asyncio.wrap_future(future, loop=loop))
 
 
@@ -85,9 +91,13 @@ class Lifespan:
         self._loop: asyncio.AbstractEventLoop | None = None
 
     @property
+    def exists(self) -> bool:
+        return self._context is not None
+
+    @property
     def is_needed(self) -> bool:
         """Whether there is a manager that nothing has entered."""
-        return self._context is not None and self._opened is None
+        return self.exists and self._opened is None
 
     def other_loop(self) -> asyncio.AbstractEventLoop | None:
         """Returns the event loop to which the open resources belong, unless it is this thread's."""

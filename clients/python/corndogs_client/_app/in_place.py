@@ -28,7 +28,7 @@ from .._submits import shared_keys
 from ..job import Dead, Done, Gather, Job, Next, Retry
 from ..model import Part, Submit, Task
 from . import django_testing
-from .contexts import Manager, as_async
+from .contexts import Manager, as_async, result_in
 from .function_handler import checked
 from .in_place_steps import InPlaceMessaging
 from .key_users import KeyUsers
@@ -65,6 +65,7 @@ class InPlace:
         self._stores: dict[str, MemoryStore] = {}
         self._new_timeline = partial(Timeline, self._begin, self._stores, signals, replay)
         self._running: list[Timeline] = []
+        self._one_submit = threading.RLock()
         self._keys = KeyUsers()
         self._ended: dict[str, pb.CompleteTaskRequest] = {}
         self._parts: dict[str, list[str]] = {}
@@ -79,10 +80,13 @@ class InPlace:
         return await self._submit(wire.submit(wanted, self._codec), blocks=False)
 
     def _blocking(self, run: Callable[[bool], Coroutine[Any, Any, T]]) -> T:
-        # The resources of a lifespan belong to one event loop, in which all functions must then run.
-        if (loop := self._app._lifespan.other_loop()) is not None and not is_working():
-            return asyncio.run_coroutine_threadsafe(run(False), loop).result()
-        return cast(T, _finished(run(False))) if self._app._lifespan.is_needed else run_blocking(run(True))
+        lifespan = self._app._lifespan
+        # A lifespan that one submit opens ends with its event loop, so other threads must not join it.
+        with self._one_submit if lifespan.exists and not is_working() else nullcontext():
+            # The resources of a lifespan belong to one event loop, in which all functions must then run.
+            if (loop := lifespan.other_loop()) is None or is_working():
+                return cast(T, _finished(run(False))) if lifespan.is_needed else run_blocking(run(True))
+        return result_in(loop, asyncio.run_coroutine_threadsafe(run(False), loop))
 
     async def _submit(self, request: pb.SubmitTaskRequest, blocks: bool) -> Task:
         if (existing := self._existing(request)) is not None:
@@ -96,7 +100,8 @@ class InPlace:
         """Returns the task that a server would return instead of creating one."""
         if (known := self._stores.get(request.uuid)) is not None:
             return known.task
-        if request.unique_key and request.unique_mode == pb.UNIQUE_MODE_KEEP:
+        # The test's own submits must return tasks that have ended, even if they are concurrent.
+        if request.unique_key and request.unique_mode == pb.UNIQUE_MODE_KEEP and is_working():
             for timeline in list(self._running):
                 if (holder := timeline.holder(request)) is not None:
                     return replace(holder, existing=True)

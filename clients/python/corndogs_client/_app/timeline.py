@@ -16,6 +16,7 @@ from .._serialization.values import VALUES
 from .._status import Code
 from .._steps.memory_store import MAX_TOTAL_BYTES, Clock, MemoryStore
 from .._steps.step_values import MAX_VALUE_BYTES
+from .._submits.shared_keys import SHARED_KEY
 from ..errors import InvalidArgument, ResourceExhausted, StepError
 from ..model import Task
 
@@ -100,7 +101,8 @@ class Timeline:
             ancestor = ancestor.parent[0]
         if _has_key(request, ancestor.task):
             raise StepError(f"the child {wait.name!r} has the unique key of an ancestor, which would wait for itself")
-        request.metadata.update({**parent.task.metadata, **request.metadata})
+        inherited = {key: value for key, value in parent.task.metadata.items() if key != SHARED_KEY}
+        request.metadata.update({**inherited, **request.metadata})
         if not wait.has_own_priority:
             request.priority = parent.task.priority
         position = next(number for number, each in enumerate(self._live) if each.store is parent)
