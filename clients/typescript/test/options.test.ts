@@ -200,3 +200,10 @@ test("a policy without attempts or a cap keeps the default cap and jitter", () =
   assert.deepEqual(limitsOf({ backoff: { initial }, maxAttempts: 25 }), [0, 0]);
   assert.deepEqual(limitsOf({ backoff: { initial, cap: { minutes: 1 } } }), [60, 0]);
 });
+
+test("concurrent submits of one key have results in place", async () => {
+  const { client, worker } = setUp();
+  worker.handle(charge, () => sleep(1, 7));
+  const request = async () => client.result(await client.submit(charge, undefined, KEY));
+  await inPlace(worker, async () => assert.deepEqual(await Promise.all([request(), request()]), [7, 7]));
+});

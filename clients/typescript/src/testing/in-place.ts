@@ -88,6 +88,8 @@ class InPlace implements Caller {
       case "SubmitTasks":
         return { tasks: await this.#runAll(request.tasks) };
       case "GetTask":
+        // A concurrent submit may be running it. A handler might be waiting for itself.
+        if ("waitMs" in request && known?.isLive && !currentAttempt()) await this.runner.endOf(known);
         return {
           task: known?.task,
           ...known?.outcome,

@@ -1,5 +1,6 @@
 /** Runs a task with its children and next tasks on a virtual clock. */
 
+import { Latch } from "../abort.js";
 import { describe, Suspended } from "../errors.js";
 import { toBase64 } from "../platform.js";
 import { functionOf, SHARED_KEY } from "../shared-keys.js";
@@ -30,6 +31,7 @@ export class InlineRunner implements TaskHost {
   readonly #worker: Worker;
   /** By uuid, including those that have not started. */
   readonly #created = new Map<string, InlineTask>();
+  readonly #ends = new WeakMap<VirtualClock, Promise<unknown>>();
   readonly #standIns = new Map<string, string>();
   /** By child, the callbacks of the parents that await it. Children with one unique key are one task. */
   readonly #parents = new Map<InlineTask, ((last: InlineTask) => void)[]>();
@@ -68,7 +70,22 @@ export class InlineRunner implements TaskHost {
   /** Throws the error that makes the task, or one of its next tasks, dead. */
   async run(submit: wire.Submit, prepare: (task: InlineTask) => void): Promise<InlineTask> {
     const clock = new VirtualClock();
-    const root = this.#create(submit, clock);
+    const ended = new Latch();
+    this.#ends.set(clock, ended.promise);
+    try {
+      return await this.#runRoot(this.#create(submit, clock), prepare);
+    } finally {
+      ended.set();
+    }
+  }
+
+  /** Resolves once the submit that runs a task returns. */
+  async endOf({ clock }: InlineTask): Promise<void> {
+    await this.#ends.get(clock);
+  }
+
+  async #runRoot(root: InlineTask, prepare: (task: InlineTask) => void): Promise<InlineTask> {
+    const { clock } = root;
     let ended: PromiseSettledResult<void> | undefined;
     prepare(root);
     clock.spawn(async () => {
