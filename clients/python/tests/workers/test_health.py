@@ -16,6 +16,7 @@ from proxy import Proxy
 from servers import PATIENCE, environment, free_ports
 
 from corndogs_client import App, Submit
+from corndogs_client._runtime import event_loops
 from corndogs_client._worker import link
 
 POOLED_APP = """
@@ -39,32 +40,52 @@ def has_own_pool() -> bool:
 """
 
 
-def test_a_blocked_event_loop_is_unhealthy_and_an_outage_is_not(app, shared_server, monkeypatch):
+@contextmanager
+def in_thread(worker):
+    thread = threading.Thread(target=asyncio.run, args=[worker.run(handle_signals=False)])
+    thread.start()
+    try:
+        yield
+    finally:
+        worker.stop()
+        thread.join()
+
+
+def test_a_blocked_event_loop_is_unhealthy(app, monkeypatch):
     release = threading.Event()
+
+    @app.task
+    async def block() -> None:
+        release.wait(PATIENCE)
+
+    worker = app.worker(lease=timedelta(seconds=3), grace=timedelta(0))
+    assert "not running" in worker.health().problem
+    with in_thread(worker):
+        monkeypatch.setattr(link, "STUCK_S", 0.2)
+        block.submit()
+        eventually(lambda: "blocked" in worker.health().problem)
+        monkeypatch.undo()
+        release.set()
+        eventually(worker.health)
+
+
+def test_a_worker_stays_healthy_during_a_long_outage(app, shared_server, monkeypatch):
+    real_now, skipped_s = event_loops.now, 0
+    monkeypatch.setattr(event_loops, "now", lambda: real_now() + skipped_s)
     with Proxy(shared_server.port) as proxy:
         app = App(app.name, proxy.address)
-
-        @app.task
-        async def block() -> None:
-            release.wait(PATIENCE)
-
+        task = app.task(name="work", keep_result=True)(lambda: 7).submit()
         worker = app.worker(lease=timedelta(seconds=3), grace=timedelta(0))
-        assert "not running" in worker.health().problem
-        thread = threading.Thread(target=asyncio.run, args=[worker.run(handle_signals=False)])
-        thread.start()
-        try:
-            monkeypatch.setattr(link, "STUCK_S", 0.2)
-            task = block.submit()
-            eventually(lambda: "blocked" in worker.health().problem)
-            monkeypatch.undo()
-            release.set()
-            eventually(lambda: app.client.get(task).current_state == "completed")
+        with in_thread(worker):
+            assert result(app, task) == 7
+            eventually(lambda: not list(worker._link.leases.held()))
             proxy.close()
-            assert worker.health()
-        finally:
-            release.set()
-            worker.stop()
-            thread.join()
+            while skipped_s < 2 * link.STUCK_S:
+                # A larger jump would look like a stall of the worker's own thread.
+                skipped_s += link.STUCK_S / 3
+                jumped_to = event_loops.now()
+                eventually(lambda at=jumped_to: worker._link.leases.checked_at >= at)
+                assert worker.health().problem == ""
 
 
 @pytest.mark.slow
