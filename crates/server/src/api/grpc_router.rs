@@ -13,6 +13,7 @@ use tonic::server::{Grpc, ServerStreamingService, UnaryService};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
+use super::queues::counts;
 use super::raw_codec::{CallFn, CallFuture, CallHandler, RawCodec, Reply, ReplyStream};
 use super::routes::{Calls, answer};
 use super::tasks::work;
@@ -46,6 +47,30 @@ impl GrpcRouter {
     /// Whether this router handles the path.
     pub fn has_route(path: &str) -> bool {
         path == WORK_PATH || answer(path).is_some()
+    }
+
+    /// Handles a unary call without gRPC's framing.
+    ///
+    /// # Errors
+    /// If the call fails, or the path is not that of a unary method.
+    pub async fn call_unframed(
+        &self,
+        request: HttpRequest<Bytes>,
+    ) -> Result<HttpResponse<Bytes>, Status> {
+        let path = request.uri().path();
+        let Some(CallHandler::One(call)) = answer(path) else {
+            return Err(Status::unimplemented(""));
+        };
+        let is_unbounded = counts::has_unbounded_response(path);
+        let answered = call(self.calls.clone(), Request::from_http(request)).await?;
+        let (metadata, reply, extensions) = answered.into_parts();
+        let mut response = HttpResponse::new(match is_unbounded {
+            true => counts::off_thread(move || reply.to_bytes()).await?,
+            false => reply.to_bytes(),
+        });
+        *response.headers_mut() = metadata.into_headers();
+        *response.extensions_mut() = extensions;
+        Ok(response)
     }
 
     /// Handles a call.

@@ -36,12 +36,19 @@ pub enum CallHandler<S> {
 pub trait WriteMessage {
     /// Appends the encoded message.
     fn write(&self, buf: &mut EncodeBuf<'_>) -> Result<(), Status>;
+
+    /// The encoded message.
+    fn to_bytes(&self) -> Bytes;
 }
 
 impl<M: Message> WriteMessage for M {
     fn write(&self, buf: &mut EncodeBuf<'_>) -> Result<(), Status> {
         let written = self.encode(buf);
         written.map_err(|error| Status::internal(error.to_string()))
+    }
+
+    fn to_bytes(&self) -> Bytes {
+        self.encode_to_vec().into()
     }
 }
 

@@ -22,7 +22,7 @@ const METRICS_PATH: &str = "/metrics";
 
 /// Serves HTTP/JSON calls and pages.
 pub struct WebHandler {
-    /// Translates HTTP/JSON calls to gRPC.
+    /// Serves HTTP/JSON calls.
     pub connect: ConnectAdapter,
     /// The pages.
     pub pages: Router,
@@ -54,7 +54,7 @@ impl WebHandler {
             {
                 return text_error(&status);
             }
-            let answer = self.pages.clone().call(request).await;
+            let answer = Box::pin(self.pages.clone().call(request)).await;
             return match answer {
                 Ok(answer) => answer.map(Body::new),
                 Err(never) => match never {},
@@ -74,14 +74,15 @@ impl WebHandler {
                 return error_response(&Status::permission_denied(why));
             }
         }
-        let serve = async |request: Request<Body>| match services() {
+        let unary = async |request| services()?.corndogs.call_unframed(request).await;
+        let streaming = async |request: Request<Body>| match services() {
             Ok(services) => match services.call(request.map(RequestBody::Translated)).await {
                 Ok(answer) => answer,
                 Err(never) => match never {},
             },
             Err(status) => status.into_http(),
         };
-        self.connect.call(request, serve).await
+        self.connect.call(request, unary, streaming).await
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) fn convert_to_grpc(headers: &mut HeaderMap) -> Result<(), Status> {
 }
 
 /// Converts Connect's timeout to gRPC's, which has at most eight digits.
-fn convert_timeout(headers: &mut HeaderMap) -> Result<(), Status> {
+pub(super) fn convert_timeout(headers: &mut HeaderMap) -> Result<(), Status> {
     let Some(given) = headers.remove(TIMEOUT_HEADER) else {
         return Ok(());
     };

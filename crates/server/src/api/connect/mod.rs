@@ -1,7 +1,7 @@
 //! The HTTP/JSON API, which uses the Connect protocol (<https://connectrpc.com/docs/protocol>).
 //!
-//! `POST /corndogs.v1alpha1.CorndogsService/SubmitTask` with `application/json` or `application/proto` is translated
-//! into a gRPC call to the same services, so it has the same checks, limits and effects. Streams are translated message
+//! `POST /corndogs.v1alpha1.CorndogsService/SubmitTask` with `application/json` or `application/proto` runs the
+//! same handler as the gRPC call, so it has the same checks, limits and effects. Streams are translated to gRPC, message
 //! by message.
 
 use std::collections::BTreeMap;
@@ -10,12 +10,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use prost_reflect::MethodDescriptor;
+use tonic::Status;
 use tonic::body::Body;
-use tonic::codegen::http::{
-    Extensions, HeaderMap, HeaderValue, Method, Request, Response, Version, header,
-};
+use tonic::codegen::http::{HeaderValue, Method, Request, Response, Version, header};
 use tonic::codegen::{Body as HttpBody, StdError};
-use tonic::{Code, Status};
 
 mod codec;
 mod errors;
@@ -35,15 +33,15 @@ use super::wire::request_limits::protobuf::RequestChecker;
 use codec::{Codec, method_path};
 pub use errors::error_response;
 use errors::{method_not_allowed, unsupported_media_type};
-use format::{MessageFormat, PREFIX_BYTES, encode_frame};
-use headers::convert_to_grpc;
+use format::MessageFormat;
+use headers::convert_timeout;
 
 /// The maximum message size for services with small requests; the same as tonic's default.
 const DEFAULT_MAX_MESSAGE_BYTES: usize = 4 << 20;
 /// The path prefix of the methods whose messages can contain tasks.
 const TASK_PATH_PREFIX: &str = "/corndogs.v1alpha1.";
 
-/// Translates Connect calls into gRPC calls.
+/// Serves Connect calls with the handlers of the gRPC services.
 pub struct ConnectAdapter {
     methods: BTreeMap<String, MethodDescriptor>,
     limits: Arc<RequestLimits>,
@@ -80,11 +78,12 @@ impl ConnectAdapter {
         self.methods.contains_key(path)
     }
 
-    /// Handles a Connect request. `serve` handles the translated gRPC request.
+    /// Handles a Connect request. `unary` handles one protobuf message, and `streaming` a translated gRPC request.
     pub async fn call<B: HttpBody<Data = Bytes> + Send + 'static>(
         &self,
         request: Request<B>,
-        serve: impl AsyncFnOnce(Request<Body>) -> Response<Body>,
+        unary: impl AsyncFnOnce(Request<Bytes>) -> Result<Response<Bytes>, Status>,
+        streaming: impl AsyncFnOnce(Request<Body>) -> Response<Body>,
     ) -> Response<Body>
     where
         B::Error: Into<StdError>,
@@ -106,7 +105,9 @@ impl ConnectAdapter {
                 return streams::reject_http_1(codec(format));
             }
             let count = self.request_checker(request.uri().path());
-            return streams::call(request.map(Body::new), codec(format), count, serve).await;
+            let call = streams::call(request.map(Body::new), codec(format), count, streaming);
+            // Every unary call would otherwise allocate and copy the space for this large future.
+            return Box::pin(call).await;
         }
         let Some(format) = MessageFormat::from_unary_headers(request.headers()) else {
             return unsupported_media_type();
@@ -118,12 +119,11 @@ impl ConnectAdapter {
             let takes_packed = gzip::is_accepted(headers, &header::ACCEPT_ENCODING, is_packed);
             let (mut head, body) = request.into_parts();
             let message = self.read_message(body, is_packed).await?;
-            let message = encode_frame(0, &codec.decode_request(message).await?);
-            self.request_checker(head.uri.path()).feed(&message)?;
-            convert_to_grpc(&mut head.headers)?;
-            let request = Request::from_parts(head, Body::new(Full::new(message)));
-            let answer = GrpcResponse::read(serve(request).await).await?;
-            answer.into_http(&codec, takes_packed).await
+            let message = codec.decode_request(message).await?;
+            self.request_checker(head.uri.path()).check(&message)?;
+            convert_timeout(&mut head.headers)?;
+            let response = unary(Request::from_parts(head, message)).await?;
+            unary_response(response, &codec, takes_packed).await
         };
         answered
             .await
@@ -163,58 +163,24 @@ impl ConnectAdapter {
     }
 }
 
-/// A unary gRPC response.
-struct GrpcResponse {
-    headers: HeaderMap,
-    extensions: Extensions,
-    message: Bytes,
-}
-
-impl GrpcResponse {
-    async fn read(response: Response<Body>) -> Result<Self, Status> {
-        let (head, body) = response.into_parts();
-        if let Some(status) = Status::from_header_map(&head.headers)
-            && status.code() != Code::Ok
-        {
-            return Err(status);
-        }
-        let body = body.collect().await?;
-        let status = body.trailers().and_then(Status::from_header_map);
-        if let Some(status) = status
-            && status.code() != Code::Ok
-        {
-            return Err(status);
-        }
-        let mut message = body.to_bytes();
-        if message.len() < PREFIX_BYTES {
-            return Err(Status::internal("the response contains no message"));
-        }
-        Ok(Self {
-            headers: head.headers,
-            extensions: head.extensions,
-            message: message.split_off(PREFIX_BYTES),
-        })
+/// Converts a handler's response to the client's format.
+async fn unary_response(
+    response: Response<Bytes>,
+    codec: &Codec,
+    takes_packed: bool,
+) -> Result<Response<Body>, Status> {
+    let (mut head, message) = response.into_parts();
+    let body = codec.encode_response(message).await?;
+    let content_type = codec.format.content_type();
+    head.headers.insert(header::CONTENT_TYPE, content_type);
+    let packed = match takes_packed {
+        true => gzip::compress(&body).await,
+        false => None,
+    };
+    if packed.is_some() {
+        let gzip = HeaderValue::from_static("gzip");
+        head.headers.insert(header::CONTENT_ENCODING, gzip);
     }
-
-    async fn into_http(self, codec: &Codec, takes_packed: bool) -> Result<Response<Body>, Status> {
-        let Self {
-            mut headers,
-            extensions,
-            message,
-        } = self;
-        let body = codec.encode_response(message).await?;
-        headers.insert(header::CONTENT_TYPE, codec.format.content_type());
-        let packed = match takes_packed {
-            true => gzip::compress(&body).await,
-            false => None,
-        };
-        if packed.is_some() {
-            let gzip = HeaderValue::from_static("gzip");
-            headers.insert(header::CONTENT_ENCODING, gzip);
-        }
-        let mut response = Response::new(Body::new(Full::new(packed.unwrap_or(body))));
-        *response.headers_mut() = headers;
-        *response.extensions_mut() = extensions;
-        Ok(response)
-    }
+    let body = Body::new(Full::new(packed.unwrap_or(body)));
+    Ok(Response::from_parts(head, body))
 }

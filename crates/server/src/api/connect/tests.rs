@@ -1,10 +1,15 @@
 use prost::Message;
 
+use super::format::encode_frame;
 use super::headers::TIMEOUT_HEADER;
 use super::*;
 use crate::proto::v1alpha1::{GetTaskRequest, SubmitTaskRequest, SubmitTaskResponse, Task};
 
 const SUBMIT: &str = "/corndogs.v1alpha1.CorndogsService/SubmitTask";
+
+pub(super) async fn never<Q, R>(_: Q) -> R {
+    unreachable!("it was served")
+}
 
 async fn call(path: &str, headers: &[(&str, &str)], body: &str) -> (Response<Body>, Bytes) {
     let mut request = Request::post(path);
@@ -15,26 +20,24 @@ async fn call(path: &str, headers: &[(&str, &str)], body: &str) -> (Response<Bod
         .body(Full::new(Bytes::from(body.to_owned())))
         .unwrap();
     // Echoes the request, which is a message of another type with the same first field.
-    let echo = async |request: Request<Body>| {
-        assert_eq!(request.headers()["content-type"], "application/grpc");
+    let echo = async |request: Request<Bytes>| {
         let timeout = request.headers().get("grpc-timeout").cloned();
-        let body = request.into_body().collect().await.unwrap().to_bytes();
-        let submit = SubmitTaskRequest::decode(&body[PREFIX_BYTES..]).unwrap();
+        let submit = SubmitTaskRequest::decode(request.into_body()).unwrap();
         assert_eq!(submit.queue, "mail");
-        let mut response = Response::new(Body::new(Full::new(encode_frame(0, &[]))));
+        let mut response = Response::new(Bytes::new());
         if let Some(timeout) = timeout {
             response.headers_mut().insert("timeout", timeout);
         }
-        response
+        Ok(response)
     };
-    let response = ConnectAdapter::new(100).call(request, echo).await;
+    let response = ConnectAdapter::new(100).call(request, echo, never).await;
     let (head, body) = response.into_parts();
     let body = body.collect().await.unwrap().to_bytes();
     (Response::from_parts(head, Body::empty()), body)
 }
 
 #[tokio::test]
-async fn json_and_protobuf_become_grpc() {
+async fn json_and_protobuf_reach_the_handler_as_protobuf() {
     let json = [
         ("content-type", "application/json; charset=utf-8"),
         (TIMEOUT_HEADER, "250"),
@@ -114,10 +117,8 @@ async fn compressed_requests_count_by_what_is_in_them() {
         let request = Request::post(SUBMIT).header("content-type", "application/json");
         let request = request.header("content-encoding", "GZIP");
         let request = request.header("accept-encoding", accepted);
-        let echo = async |request: Request<Body>| {
-            assert!(!request.headers().contains_key("content-encoding"));
-            let body = request.into_body().collect().await.unwrap().to_bytes();
-            let queue = SubmitTaskRequest::decode(&body[PREFIX_BYTES..])
+        let echo = async |request: Request<Bytes>| {
+            let queue = SubmitTaskRequest::decode(request.into_body())
                 .unwrap()
                 .queue;
             let task = Some(Task {
@@ -128,13 +129,10 @@ async fn compressed_requests_count_by_what_is_in_them() {
                 task,
                 ..Default::default()
             };
-            Response::new(Body::new(Full::new(encode_frame(
-                0,
-                &answer.encode_to_vec(),
-            ))))
+            Ok(Response::new(answer.encode_to_vec().into()))
         };
         connect
-            .call(request.body(Full::new(body)).unwrap(), echo)
+            .call(request.body(Full::new(body)).unwrap(), echo, never)
             .await
     };
     let answer = call(10_000, "identity").await;
@@ -154,8 +152,7 @@ async fn compressed_requests_count_by_what_is_in_them() {
 #[tokio::test]
 async fn calls_are_made_with_post() {
     let request = Request::get(SUBMIT).body(Full::new(Bytes::new())).unwrap();
-    let never = async |_| unreachable!("it was served");
-    let answer = ConnectAdapter::new(100).call(request, never).await;
+    let answer = ConnectAdapter::new(100).call(request, never, never).await;
     assert_eq!(
         (answer.status().as_u16(), &answer.headers()["allow"]),
         (405, &"POST".parse().unwrap())
@@ -183,7 +180,7 @@ async fn messages_of_streams_are_compressed_each_on_its_own() {
             Status::ok("").into_http()
         };
         let answer = ConnectAdapter::new(2000)
-            .call(request.unwrap(), serve)
+            .call(request.unwrap(), never, serve)
             .await;
         let end = read_body(answer).await;
         assert!(String::from_utf8_lossy(&end).contains(said), "{end:?}");

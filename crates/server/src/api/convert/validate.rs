@@ -156,18 +156,15 @@ pub fn range(field: &str, range: RangeInclusive<i64>, number: i64) -> CheckResul
 
 /// Validates a retry backoff.
 pub fn backoff(field: &str, backoff: &RetryBackoff) -> CheckResult {
-    range(
-        &format!("{field}.initial"),
-        1..=MAX_RETRY_S,
-        backoff.initial,
-    )?;
-    range(&format!("{field}.cap"), 0..=MAX_RETRY_S, backoff.cap)?;
-    if backoff.factor_percent != 0 {
-        let field = format!("{field}.factor_percent");
-        range(&field, FACTOR_PERCENT, backoff.factor_percent)?;
-    }
-    let field = format!("{field}.jitter_percent");
-    range(&field, 0..=100, backoff.jitter_percent)
+    let check = || {
+        range("initial", 1..=MAX_RETRY_S, backoff.initial)?;
+        range("cap", 0..=MAX_RETRY_S, backoff.cap)?;
+        if backoff.factor_percent != 0 {
+            range("factor_percent", FACTOR_PERCENT, backoff.factor_percent)?;
+        }
+        range("jitter_percent", 0..=100, backoff.jitter_percent)
+    };
+    check().or_else(|error| invalid(&format!("{field}.{}", error.field), error.limit))
 }
 
 /// Validates the delay before a failed task's next attempt; -1 means no retry.

@@ -72,10 +72,7 @@ async fn read_counts<T: Send + 'static>(
         .read(|view| Ok(view.counts().queues().clone()))
         .await
         .map_err(to_status)?;
-    let answered = COUNTS_THREAD.run(move || answer(&queues)).await;
-    answered
-        .map_err(|error| NodeError::Unavailable(error.to_string()))
-        .map_err(to_status)
+    off_thread(move || answer(&queues)).await
 }
 
 /// Whether the response of a call grows with the number of queues.
@@ -94,12 +91,21 @@ pub async fn encode_off_thread(answer: Response<Body>) -> Response<Body> {
         return answer;
     }
     let (head, body) = answer.into_parts();
-    let encoded = COUNTS_THREAD.run(|| futures::executor::block_on(body.collect()));
-    match encoded.await {
+    match off_thread(|| futures::executor::block_on(body.collect())).await {
         Ok(Ok(encoded)) => Response::from_parts(head, Body::new(encoded)),
-        Ok(Err(status)) => status.into_http(),
-        Err(error) => to_status(NodeError::Unavailable(error.to_string())).into_http(),
+        Ok(Err(status)) | Err(status) => status.into_http(),
     }
+}
+
+/// Runs work on the dedicated thread.
+///
+/// # Errors
+/// If the thread cannot be started.
+pub async fn off_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    let done = COUNTS_THREAD.run(work).await;
+    done.map_err(|error| to_status(NodeError::Unavailable(error.to_string())))
 }
 
 /// The names of all queues.

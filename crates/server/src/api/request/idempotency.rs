@@ -78,7 +78,7 @@ pub fn parse_key(
         return invalid(KEY_HEADER, "must contain only printable ASCII characters");
     }
     Ok(RequestKey {
-        key: key.iter().map(|byte| char::from(*byte)).collect(),
+        key: String::from_utf8_lossy(key).into_owned(),
         request_digest: digest(method, request),
         window_ns: i64::try_from(window.as_nanos()).unwrap_or(i64::MAX),
         ..RequestKey::default()

@@ -6,6 +6,7 @@ use tonic::codegen::http::Version;
 
 use super::*;
 use crate::api::connect::ConnectAdapter;
+use crate::api::connect::tests::never;
 use crate::proto::v1alpha1::{WorkAnswer, WorkRequest, WorkResponse};
 
 const WORK: &str = "/corndogs.v1alpha1.CorndogsService/Work";
@@ -52,7 +53,9 @@ async fn call_work(kind: &str, sent: &[u8], piece_bytes: usize) -> (Vec<Bytes>, 
     let request = request.header(header::CONTENT_TYPE, kind);
     let request = request.body(chunked_body(sent, piece_bytes, None)).unwrap();
     let serve = async |request| echo(request, piece_bytes).await;
-    let response = ConnectAdapter::new(MAX_BYTES).call(request, serve).await;
+    let response = ConnectAdapter::new(MAX_BYTES)
+        .call(request, never, serve)
+        .await;
     assert_eq!(response.status(), 200);
     let mut frames = FrameReader::new(response.into_body());
     let mut messages = Vec::new();
@@ -164,7 +167,7 @@ async fn a_refusal_before_any_message_is_the_end() {
         .body(Body::empty());
     let refuse = async |_| Status::unavailable("no disk").into_http();
     let response = ConnectAdapter::new(100)
-        .call(request.unwrap(), refuse)
+        .call(request.unwrap(), never, refuse)
         .await;
     assert_eq!(response.headers()[header::CONTENT_TYPE], JSON);
     let end = br#"{"error":{"code":"unavailable","message":"no disk","reason":"unavailable"}}"#;
@@ -175,9 +178,8 @@ async fn a_refusal_before_any_message_is_the_end() {
 #[tokio::test]
 async fn a_worker_by_http_1_is_sent_to_single_calls() {
     let request = Request::post(WORK).header(header::CONTENT_TYPE, JSON);
-    let never = async |_| unreachable!("it was served");
     let response = ConnectAdapter::new(100)
-        .call(request.body(Body::empty()).unwrap(), never)
+        .call(request.body(Body::empty()).unwrap(), never, never)
         .await;
     assert_eq!(response.status(), 200);
     let why = response.into_body().collect().await.unwrap().to_bytes();

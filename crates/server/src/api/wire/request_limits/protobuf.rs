@@ -68,6 +68,16 @@ impl RequestChecker {
         Reason::MessageTooLarge.attach(Status::new(self.code, why))
     }
 
+    /// Scans one complete message, which has no gRPC prefix.
+    ///
+    /// # Errors
+    /// As [`RequestChecker::feed`].
+    pub fn check(&mut self, message: &[u8]) -> Result<(), Status> {
+        self.prefix = u32::try_from(message.len()).unwrap_or(u32::MAX).into();
+        self.begin_message()?;
+        self.feed(message)
+    }
+
     /// Scans the next bytes of a call's body.
     ///
     /// # Errors
