@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -87,7 +88,10 @@ const CONTACT_TIMEOUT: Duration = Duration::from_millis(1200);
 
 /// A handle to the Raft group; clones share it.
 #[derive(Clone)]
-pub struct Raft {
+pub struct Raft(Arc<RaftInner>);
+
+/// The shared state of a Raft group.
+pub struct RaftInner {
     raft: openraft::Raft<TypeConfig, StateMachine>,
     /// Cached because every command reads it, and `raft.server_metrics()` creates a new receiver on each call.
     server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
@@ -99,22 +103,30 @@ pub struct Raft {
     batches: Arc<PendingBatches>,
     news: Arc<ClaimableHook>,
     /// When the leader's last message arrived, in milliseconds on the monotonic clock.
-    contact_ms: Arc<AtomicU64>,
-    incoming: Arc<AtomicU64>,
+    contact_ms: AtomicU64,
+    incoming: AtomicU64,
     /// The part of a peer's snapshot that has been received so far.
-    partial: Arc<Mutex<Option<PartialSnapshot>>>,
+    partial: Mutex<Option<PartialSnapshot>>,
     /// A completely received snapshot, until it is installed or rejected.
-    received: Arc<Mutex<Weak<StagedSnapshot>>>,
+    received: Mutex<Weak<StagedSnapshot>>,
     /// The index of the last snapshot that Raft fetched to send to a peer.
     lent_snapshot: Arc<AtomicU64>,
     given_snapshot: Arc<AtomicU64>,
     step_times: Arc<Mutex<StepTimes>>,
     applied_at_start: Option<LogId>,
-    log_conflict: Arc<OnceLock<String>>,
+    log_conflict: OnceLock<String>,
     /// As in [`RaftOptions`].
     keep_entries: u64,
     timeout_scale: TimeoutScale,
     withdrawal: Withdrawal,
+}
+
+impl Deref for Raft {
+    type Target = RaftInner;
+
+    fn deref(&self) -> &RaftInner {
+        &self.0
+    }
 }
 
 impl Raft {
@@ -145,11 +157,11 @@ impl Raft {
                 openraft::Raft::new(me, Arc::new(config), network, log.clone(), machine.clone())
                     .await
                     .map_err(|error| io::Error::other(error.to_string()))?;
-            let started = Self {
+            let started = Self(Arc::new(RaftInner {
                 server: raft.server_metrics(),
                 server_changes: without_leader_contact(raft.server_metrics()),
                 applied_at_start: batches.last_applied(),
-                log_conflict: Arc::new(log_conflict.map(OnceLock::from).unwrap_or_default()),
+                log_conflict: log_conflict.map(OnceLock::from).unwrap_or_default(),
                 raft,
                 log,
                 store,
@@ -157,17 +169,17 @@ impl Raft {
                 peers,
                 batches,
                 news,
-                contact_ms: Arc::default(),
-                incoming: Arc::default(),
-                partial: Arc::default(),
-                received: Arc::default(),
+                contact_ms: AtomicU64::default(),
+                incoming: AtomicU64::default(),
+                partial: Mutex::default(),
+                received: Mutex::default(),
                 lent_snapshot,
                 given_snapshot,
                 step_times,
                 keep_entries: options.keep_entries,
                 timeout_scale,
                 withdrawal,
-            };
+            }));
             let is_only_voter = started.is_bootstrapped().await && started.status().is_only_voter();
             if is_only_voter && started.vote().leader_id.node_id != me {
                 // No other node can become leader, so don't wait for the election timeout. openraft skips it only if

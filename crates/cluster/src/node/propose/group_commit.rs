@@ -9,7 +9,8 @@ use tokio::task::yield_now;
 use crate::clock;
 
 /// The minimum number of yields to other async tasks, so that commands that clients have already sent join the entry.
-/// With 64 workers, this reduces the server's CPU time per task by a seventh.
+/// With 64 workers, this reduces the server's CPU time per task by a seventh. After an entry with only one client, one
+/// yield is enough.
 const MIN_YIELDS: u32 = 4;
 /// The entry starts once nothing has arrived for this many yields. With 64 workers, 50 and 200 were slower.
 const MAX_IDLE_YIELDS: u32 = 100;
@@ -37,7 +38,8 @@ pub async fn gather<T>(
     let all = answered.all.min(most);
     let is_soon = || clock::monotonic().saturating_sub(answered.at) < CLIENT_TURNAROUND;
     let (mut turns, mut quiet_turns) = (0, 0);
-    while turns < MIN_YIELDS || waiting.len() < all && quiet_turns < MAX_IDLE_YIELDS && is_soon() {
+    let min_yields = if all == 1 { 1 } else { MIN_YIELDS };
+    while turns < min_yields || waiting.len() < all && quiet_turns < MAX_IDLE_YIELDS && is_soon() {
         yield_now().await;
         let before = waiting.len();
         drain_available(items, waiting, most);
