@@ -65,7 +65,10 @@ const TIMESTAMP_FIELDS: [&str; 41] = [
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed={PROTO_DIR}");
+    // Not the whole directory, which also has documents.
+    for package in ["corndogs", "keda"] {
+        println!("cargo:rerun-if-changed={PROTO_DIR}/{package}");
+    }
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     compile_public(&out)?;
     compile_scaler(&out)?;

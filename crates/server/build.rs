@@ -11,7 +11,10 @@ const PACKAGE: &str = ".corndogs.v1alpha1";
 const METHODS: [&str; 4] = ["SubmitTask", "SubmitTasks", "SubmitEach", "Work"];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed={PROTO_DIR}");
+    // Not the whole directory, which also has documents.
+    for package in ["corndogs", "keda"] {
+        println!("cargo:rerun-if-changed={PROTO_DIR}/{package}");
+    }
     let mut descriptors = protox::compile(["corndogs/v1alpha1/corndogs.proto"], [PROTO_DIR])?;
     let used = used_types(&descriptors);
     let is_used = |name: &str| used.contains(&format!("{PACKAGE}.{name}"));

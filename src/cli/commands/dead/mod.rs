@@ -140,7 +140,7 @@ impl RequeueDead {
 
 /// Remove tasks from the dead-letter queue
 ///
-/// The tasks are canceled and moved to the archive, without running their handlers. The command does not ask for confirmation; use --dry-run to see the count first.
+/// The tasks are canceled and moved to the archive, without running their handlers. At a terminal, a purge of all queues asks for confirmation. Use --dry-run to see the count first.
 #[derive(Debug, Args)]
 pub struct PurgeDead {
     /// Purge only tasks in this queue.
