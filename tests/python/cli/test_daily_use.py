@@ -199,3 +199,13 @@ def test_paused_function_is_listed_until_it_is_resumed_or_its_queue_deleted(sh):
     sh("queue pause mail --function send")
     sh("queue delete mail --yes")
     assert "paused" not in sh.text("queue list")
+
+
+def test_a_replacing_submit_waits_for_its_own_task_behind_another_functions(sh):
+    options = "--unique-key k --unique-mode replace --metadata function="
+    sh.submit(options + "charge")
+    sh("task claim -q mail")
+    waiting = sh.submit(options + "reserve")
+    line = f"task submit -q mail --payload x --wait=1s {options}reserve"
+    ran = subprocess.run([BINARY, *line.split(), *sh.address], env=environment(), capture_output=True, text=True, timeout=PATIENCE)
+    assert f"waiting for task {waiting}" in ran.stderr

@@ -102,7 +102,7 @@ impl SubmitTask {
             .await?;
         print_warnings(&response.warnings);
         if let (Some(limit), Some(task)) = (self.wait.wait, &response.task) {
-            if response.existing && !response.warnings.is_empty() {
+            if response.existing && !response.warnings.is_empty() && !replaces {
                 return Err(CommandError::Failed(format!(
                     "there is no result to wait for: task {} of another function has this unique key",
                     task.uuid

@@ -134,9 +134,32 @@ pub(crate) fn decide(
     })
 }
 
-/// Whether a submit names a function that is not the task's.
+/// Whether a submit and a task name different functions.
 fn is_of_other_function(task: &Task, submit: &Submit) -> bool {
-    function_of(submit).is_some_and(|function| task.extras.function() != Some(function))
+    let functions = function_of(submit).zip(task.extras.function());
+    functions.is_some_and(|(function, other)| function != other)
+}
+
+/// Why a parent must not wait for this submit: it would return another function's task, and the key isn't shared on
+/// purpose. `ending` is the task that ends in the same step.
+pub(crate) fn foreign_result(
+    view: &impl View,
+    submit: &Submit,
+    ending: Option<&Task>,
+) -> Result<Option<String>, StoreError> {
+    if submit.unique_mode() == UniqueMode::Keep
+        && let Some(function) = function_of(submit)
+        && view.has(version::FUNCTION_KEYS)
+        && let Some(holder) = find_holder(view, submit, ending)?
+        && !holder.is_dead()
+        && collides(&holder, function, submit.metadata.get(SHARED_KEY))
+        && let Some(other) = holder.extras.function()
+    {
+        return Ok(Some(format!(
+            "has the unique key of a task of the function {other:?}, whose result it would get; give each function its own keys"
+        )));
+    }
+    Ok(None)
 }
 
 /// The function that a submit names.

@@ -12,7 +12,7 @@ use crate::queue::base::{interned_names, lookup};
 use crate::queue::handlers::reports;
 use crate::queue::limits::consumption;
 use crate::queue::rules::archive::to_archived;
-use crate::queue::rules::transition;
+use crate::queue::rules::{transition, unique_keys};
 use crate::queue::steps::handover;
 use crate::queue::workflows::results;
 use crate::queue::{Outcome, Rejection, TaskRow};
@@ -165,6 +165,14 @@ fn plan_successors(
     let mut submits = std::mem::take(&mut complete.further_tasks);
     if !view.has(version::FURTHER_TASKS) {
         submits.clear();
+    }
+    if let (Some(parent), Some(next)) = (ending.extras.parents.first(), &complete.next_task)
+        && let Some(reason) = unique_keys::foreign_result(view, next, Some(ending))?
+    {
+        return Ok(Err(Rejection::InvalidChild {
+            name: parent.name.clone(),
+            reason: format!("has a next task that {reason}").into(),
+        }));
     }
     submits.extend(complete.next_task.take());
     submits.retain(|next| !handover::escapes_cancellation(ending, next));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::submit_planner::SubmitPlanner;
-use crate::proto::durable::{Submit, UniqueMode, Wait};
+use crate::proto::durable::{Submit, Wait};
 use crate::queue::base::{interned_names, lookup};
 use crate::queue::rules::kept_payloads::RERUN_OF_KEY;
 use crate::queue::rules::unique_keys::{self, SHARED_KEY};
@@ -113,7 +113,9 @@ fn submit_child(
         ));
     }
 
-    check_key_holder(&*planner, name, &submit)?;
+    if let Some(reason) = unique_keys::foreign_result(&*planner, &submit, None)? {
+        return Err(invalid_child(name, &reason));
+    }
 
     let (now, next_seq) = (planner.header().now, planner.header().next_seq);
     planner
@@ -141,24 +143,6 @@ fn submit_child(
     let (uuid, is_owned) = (child.uuid, child.seq == next_seq);
     link(planner, child, parent, name)?;
     Ok(ChildTask { uuid, is_owned })
-}
-
-/// A parent must not get the result of another function, unless the child shares its key on purpose.
-fn check_key_holder(view: &impl View, name: &str, child: &Submit) -> Result<(), EditError> {
-    if child.unique_mode() == UniqueMode::Keep
-        && let Some(function) = unique_keys::function_of(child)
-        && view.has(version::FUNCTION_KEYS)
-        && let Some(holder) = unique_keys::find_holder(view, child, None)?
-        && !holder.is_dead()
-        && unique_keys::collides(&holder, function, child.metadata.get(SHARED_KEY))
-        && let Some(other) = holder.extras.function()
-    {
-        let reason = format!(
-            "has the unique key of a task of the function {other:?}, whose result it would get; give each function its own keys"
-        );
-        return Err(invalid_child(name, &reason));
-    }
-    Ok(())
 }
 
 fn link(
