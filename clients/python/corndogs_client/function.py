@@ -332,6 +332,9 @@ def kind_of(function: Callable[..., Any]) -> type[TaskFunction[..., Any]]:
 
 def _runs_event_loop(wrapper: Callable[..., Any]) -> bool:
     names = set(getattr(getattr(wrapper, "__code__", None), "co_names", ()))
+    # It starts a loop only if none is running.
+    if "get_running_loop" in names:
+        return False
     if "run" in names and getattr(wrapper, "__globals__", {}).get("run") is asyncio.run:
         return True
     is_runner = "run" in names and not names.isdisjoint({"asyncio", "anyio", "trio", "uvloop"})

@@ -143,6 +143,27 @@ def test_a_wrapper_may_run_its_own_event_loop_or_return_the_coroutine(app):
         assert [result(app, function.submit(2)) for function in functions] == [4, 4]
 
 
+def test_a_wrapper_that_uses_the_running_loop_stays_in_the_workers_loop(app):
+    loops = []
+
+    async def record() -> None:
+        loops.append(asyncio.get_running_loop())
+
+    @functools.wraps(record)
+    def either():
+        try:
+            asyncio.get_running_loop()
+        except RuntimeError:
+            return asyncio.run(record())
+        return record()
+
+    function = app.task(keep_result=True)(either)
+    with app.working():
+        for _ in range(2):
+            result(app, function.submit())
+    assert loops[0] is loops[1]
+
+
 @pytest.mark.parametrize("kind", [StopIteration, TimeoutError, SystemExit, Suspended])
 def test_an_async_around_sees_the_error_of_an_ordinary_function(app, shared_server, kind):
     seen, raised = [], []
