@@ -83,7 +83,8 @@ export class Latch {
   });
 
   set(): void {
+    // Node.js handles each further resolution of a promise in a slow hook.
+    if (!this.isSet) this.#resolve();
     this.isSet = true;
-    this.#resolve();
   }
 }

@@ -196,6 +196,7 @@ export async function argumentsOf({ payload }: wire.Task, { name, options }: Any
   } catch (error) {
     throw new InvalidValue(`${name}: the payload is not valid JSON: ${describe(error)}`);
   }
-  if (typeof args === "object" && args !== null && !Array.isArray(args)) return check(options.input, args, name);
-  throw new InvalidValue(`${name}: the payload must be a JSON object of named arguments`);
+  if (typeof args !== "object" || args === null || Array.isArray(args))
+    throw new InvalidValue(`${name}: the payload must be a JSON object of named arguments`);
+  return options.input ? check(options.input, args, name) : args;
 }
