@@ -3,7 +3,8 @@
 python benches/task_cost.py BINARY [--tasks N] [--profiles DIR]
 
 It needs Linux, valgrind, and perf with permission to read tracepoints. Instructions, wakeups and system calls are counts,
-so they are comparable between runs on a noisy machine. CPU time is comparable only on an idle one.
+so they are comparable between runs on a noisy machine. CPU time is comparable only on an idle one. The counts include
+periodic work, of which each task has a larger share while valgrind slows the node down.
 """
 
 import argparse
