@@ -348,7 +348,8 @@ class Calls(StepCalls):
         return [summary(each.task) async for each in found]
 
     async def in_place(self, function: str, **options: Any) -> dict[str, Any]:
-        declare_cancelable([function])
+        # Its children may need either.
+        declare_cancelable(["cancelable", "strict"])
         return await self.run_in_place(app, function, **options)
 
     async def serve(self, number: int, do: str, arguments: dict[str, Any]) -> None:
