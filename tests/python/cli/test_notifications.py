@@ -178,7 +178,8 @@ def test_incident_keeps_its_causes_across_restarts_and_shows_each_reader_its_own
     node.submit("unserved")
     clock.advance(60)
     advance_until(clock, lambda: node.incidents().get("late", {}).get("id"))
-    node.complete("unserved", 1)
+    # A claim would add a worker, and the leader might record that as the incident's last state.
+    node.call("CancelTasks", target={"filter": {"queue": "unserved"}})
     server.stop()
     clock.advance(3 * 86_400)
     server.start_again()
