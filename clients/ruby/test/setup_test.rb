@@ -16,6 +16,7 @@ class SetupTest < SidekiqTest
   end
 
   def cluster(address) = Corndogs::Sidekiq::Cluster.new(Corndogs::Sidekiq::Settings.new(address:, retry_for: PATIENCE))
+  def response(status, body = "{}") = "HTTP/1.1 #{status}\r\nConnection: close\r\n\r\n#{body}"
 
   def test_addresses_have_the_syntax_of_the_other_clients
     assert_equal %w[a:5080 b:1 c:80 [::1]:5080 [::1]:2], addresses("a, b:1,http://c/,::1,[::1]:2")
@@ -29,6 +30,46 @@ class SetupTest < SidekiqTest
 
   def test_login_page_is_not_a_success
     assert_raises(Corndogs::Sidekiq::Rejected) { cluster(proxy("HTTP/1.1 200 OK\r\n\r\n<html>")).call("GetQueues", {}) }
+  end
+
+  def test_gateways_own_error_codes_are_not_the_servers
+    responses = [response(503, '{"code":"ServiceUnavailable"}'), response(403, '{"code":"Denied","message":"no key"}')]
+    gateway = cluster(proxy(*responses))
+    error = assert_raises(Corndogs::Sidekiq::Rejected) { gateway.call("GetQueues", {}) }
+    assert_match(/status 403.*no key/, error.message)
+    assert_nil error.code
+  end
+
+  def test_no_retry_precedes_retry_after
+    { 429 => "100", 503 => (Time.now + 100).httpdate }.each do |status, delay|
+      gateway = cluster(proxy(response("#{status}\r\nRetry-After: #{delay}"), response(200)))
+      error = assert_raises(Corndogs::Sidekiq::Unavailable) { gateway.call("GetQueues", {}, retry_for: 0.2) }
+      assert_match(/status #{status}/, error.message)
+      assert_empty gateway.call("GetQueues", {})
+    end
+  end
+
+  def test_call_continues_after_an_elapsed_or_invalid_retry_after
+    responses = ["1", Time.at(0).httpdate, "soon", "-5", ""].map { response("429\r\nRetry-After: #{_1}") }
+    assert_empty cluster(proxy(*responses, response(200))).call("GetQueues", {})
+  end
+
+  def test_retry_after_delays_only_its_own_address
+    throttling = proxy(response("429\r\nRetry-After: 300"), response(400))
+    assert_empty cluster([throttling, proxy(response(502), response(200))]).call("GetQueues", {})
+  end
+
+  def test_interim_responses_are_skipped
+    interim = "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n"
+    assert_empty cluster(proxy(interim + response(200))).call("GetQueues", {})
+  end
+
+  def test_statuses_without_a_body_end_after_their_headers
+    [204, 304].each do |status|
+      gateway = cluster(proxy("HTTP/1.1 #{status}\r\nContent-Length: 5\r\n\r\n"))
+      error = assert_raises(Corndogs::Sidekiq::Rejected) { gateway.call("GetQueues", {}, retry_for: 0) }
+      assert_match(/status #{status}/, error.message)
+    end
   end
 
   def test_incompatible_gems_stop_the_startup_and_name_their_replacement

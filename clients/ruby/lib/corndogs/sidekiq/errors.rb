@@ -5,7 +5,15 @@ module Corndogs
     class Error < StandardError; end
 
     # No node has responded in time. The call may have taken effect.
-    class Unavailable < Error; end
+    class Unavailable < Error
+      def initialize(message = nil, retry_after = 0)
+        super(message)
+        @retry_at = Clock.now + retry_after
+      end
+
+      # Whether the delay that a gateway has requested is still running.
+      def throttled? = Clock.now < @retry_at
+    end
 
     # The application uses a feature that would not work on Corndogs.
     class Unsupported < Error; end
@@ -15,6 +23,8 @@ module Corndogs
 
     # The server or a proxy has rejected a call. A proxy's rejection has no code.
     class Rejected < Error
+      TOO_LARGE = "message_too_large"
+
       attr_reader :code, :reason
 
       def initialize(message, code = nil, reason = nil)
@@ -22,6 +32,8 @@ module Corndogs
         @code = code
         @reason = reason || code
       end
+
+      def too_large? = reason == TOO_LARGE
     end
   end
 end

@@ -14,7 +14,10 @@ module Corndogs
       MAIL_JOBS = %w[ActionMailer::MailDeliveryJob ActionMailer::DeliveryJob].freeze
       HEADERS = { "corndogs-payload-placeholder" => "omitted" }.freeze
       BATCH_TASKS = 1000
+      # nginx's default limit for a request.
       BATCH_BYTES = 1 << 20
+      # Covers the JSON around an item, which is at most `{"submits":[{"task":…}]}`.
+      ITEM_OVERHEAD = 32
 
       class << self
         # A duplicate gets the jid of the job that has its unique key.
@@ -46,13 +49,17 @@ module Corndogs
         # A dead task has no unique key.
         def dead(request) = request.except(:uniqueMode).merge(DEAD)
 
+        # Splits the items of a batch call. An item that exceeds the limit by itself is sent alone.
         def batches(requests)
+          return [requests] if requests.size == 1
+
           bytes = 0
           requests.each_with_object([]) do |request, batches|
-            bytes += request[:payload].bytesize
+            size = JSON.generate(request).bytesize + ITEM_OVERHEAD
+            bytes += size
             next batches.last << request if batches.any? && batches.last.size < BATCH_TASKS && bytes <= BATCH_BYTES
 
-            bytes = request[:payload].bytesize
+            bytes = size
             batches << [request]
           end
         end

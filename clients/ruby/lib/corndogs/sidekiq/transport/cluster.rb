@@ -25,14 +25,19 @@ module Corndogs
       def call(name, request, retry_for: nil, wait: 0, headers: {})
         body = JSON.generate(request)
         headers = headers.merge("idempotency-key" => idempotency_key) if KEYED.include?(name)
-        deadline = Clock.now + (retry_for.is_a?(Numeric) ? retry_for : default_patience)
+        deadline = Clock.now + patience(retry_for)
         first = @current
+        errors = []
         (0..).each do |retries|
-          return try((first + retries) % @nodes.size, name, body, headers, TRY_TIMEOUT + wait)
+          index = (first + retries) % @nodes.size
+          # Sleeping for the whole delay would block the failover to other nodes, and a shutdown.
+          raise errors[index] if errors[index]&.throttled?
+
+          return try(index, name, body, headers, TRY_TIMEOUT + wait)
         rescue Unavailable => e
+          errors[index] = e
           rounds, rest = (retries + 1).divmod(@nodes.size)
-          is_waiting = retry_for == :until_shutdown && WorkerProcess.may_wait?
-          pause(e, rounds, is_waiting ? Float::INFINITY : deadline) if rest.zero?
+          pause(e, rounds, waiting?(retry_for) ? Float::INFINITY : deadline) if rest.zero?
           yield if block_given?
         end
       end
@@ -43,6 +48,9 @@ module Corndogs
       def idempotency_key = "#{(Clock.wall * 1000).to_i}-#{SecureRandom.hex(12)}"
 
       def default_patience = Clock.now - (@gave_up_at || -FAIL_FAST_FOR) < FAIL_FAST_FOR ? 0 : @retry_for
+
+      def patience(retry_for) = retry_for.is_a?(Numeric) ? retry_for : default_patience
+      def waiting?(retry_for) = retry_for == :until_shutdown && WorkerProcess.may_wait?
 
       def try(index, name, body, headers, timeout)
         response = @nodes[index].call(name, body, headers, timeout)

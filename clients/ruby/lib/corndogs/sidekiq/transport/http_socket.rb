@@ -12,6 +12,7 @@ module Corndogs
       CONNECT_TIMEOUT = 3
       # Firewalls forget idle connections without closing them.
       MAX_IDLE = 25
+      WITHOUT_BODY = [204, 304].freeze
       OPEN = ObjectSpace::WeakMap.new
 
       # A child must neither use its parent's connections, nor keep a dead parent's claim waiting.
@@ -27,7 +28,7 @@ module Corndogs
         @chunk = "".b
       end
 
-      # Returns the status and the body. `timeout` limits each silence of the server.
+      # Returns the status, the body and the header Retry-After. `timeout` limits each silence of the server.
       def post(path, headers, body, timeout)
         @timeout = timeout
         @idle_since = nil
@@ -80,11 +81,17 @@ module Corndogs
       end
 
       def read_response
+        status, head = read_head
+        status, head = read_head while status < 200
+        body = WITHOUT_BODY.include?(status) ? "".b : read_body(head)
+        @idle_since = Clock.now unless head.match?(%r{\Ahttp/1\.0|^connection: *close})
+        [status, body.force_encoding(Encoding::UTF_8), head[/^retry-after:(.*)/, 1]&.strip]
+      end
+
+      def read_head
         head = read_through("\r\n\r\n").downcase
         status = head[%r{\Ahttp/1\.[01] (\d{3})}, 1] or raise IOError, "the response is not HTTP/1.1"
-        body = read_body(head)
-        @idle_since = Clock.now unless head.match?(%r{\Ahttp/1\.0|^connection: *close})
-        [status.to_i, body.force_encoding(Encoding::UTF_8)]
+        [status.to_i, head]
       end
 
       def read_body(head)

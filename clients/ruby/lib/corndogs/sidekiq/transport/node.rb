@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require "json"
+require "time"
 
 module Corndogs
   module Sidekiq
@@ -11,10 +12,17 @@ module Corndogs
         "ReadRecords" => "v1alpha1.Record", "WriteRecords" => "v1alpha1.Record"
       }.freeze
       HEADERS = { "content-type" => "application/json", "corndogs-client" => "sidekiq/#{VERSION}" }.freeze
+      # A gateway's errors may have a field `code` too.
+      CODES = %w[
+        canceled unknown invalid_argument deadline_exceeded not_found already_exists permission_denied resource_exhausted
+        failed_precondition aborted out_of_range unimplemented internal unavailable data_loss unauthenticated
+      ].freeze
       TRANSIENT_CODES = %w[unavailable unknown deadline_exceeded canceled aborted].freeze
       TRANSIENT_STATUSES = [408, 425, 429, 500, 502, 503, 504, *506..599].freeze
       # These have the code `unavailable`, but last until workers have made space.
       FULL = %w[disk_full records_full].freeze
+      # A wrong header must not stop a worker for days.
+      MAX_RETRY_AFTER = 300
 
       def initialize(address, endpoint)
         @address = address
@@ -24,14 +32,14 @@ module Corndogs
       end
 
       def call(name, body, headers, timeout)
-        status, text = post("/corndogs.#{SERVICES.fetch(name, "v1alpha1.Corndogs")}Service/#{name}", headers, body, timeout)
+        path = "/corndogs.#{SERVICES.fetch(name, "v1alpha1.Corndogs")}Service/#{name}"
+        status, text, retry_after = post(path, headers, body, timeout)
         response = parse(text)
         return response if status == 200 && response
 
-        raise server_error(name, response) if response && response["code"].is_a?(String)
+        raise server_error(name, response, retry_after) if response && CODES.include?(response["code"])
 
-        raise TRANSIENT_STATUSES.include?(status) ? Unavailable : Rejected,
-              "#{@address}: HTTP status #{status}, which is not a response of Corndogs"
+        raise gateway_error(status, response, retry_after)
       end
 
       private
@@ -61,13 +69,29 @@ module Corndogs
         nil
       end
 
-      def server_error(name, response)
+      def server_error(name, response, retry_after)
         code, reason, message = response.values_at("code", "reason", "message")
-        return Unavailable.new("#{@address}: #{message}") if TRANSIENT_CODES.include?(code) && !FULL.include?(reason)
+        return unavailable("#{@address}: #{message}", retry_after) if TRANSIENT_CODES.include?(code) && !FULL.include?(reason)
 
         hint = "; this gem requires Corndogs 0.4.0 or later" if reason == "unknown_field" || code == "unimplemented"
         hint = "; in Ruby, set CORNDOGS_TOKEN_FILE, or pass `token_file` to `install`" if code == "unauthenticated"
         Rejected.new("Corndogs rejected #{name}: #{message}#{hint}", code, reason)
+      end
+
+      def gateway_error(status, response, retry_after)
+        detail = ": #{response["message"]}" if response&.key?("message")
+        message = "#{@address}: HTTP status #{status}, which is not a response of Corndogs#{detail}"
+        return unavailable(message, retry_after) if TRANSIENT_STATUSES.include?(status)
+
+        Rejected.new(message, nil, (Rejected::TOO_LARGE if status == 413))
+      end
+
+      def unavailable(message, retry_after) = Unavailable.new(message, [seconds(retry_after.to_s), MAX_RETRY_AFTER].min)
+
+      def seconds(retry_after)
+        retry_after.match?(/\A\d*\z/) ? retry_after.to_i : Time.httpdate(retry_after).to_f - Clock.wall
+      rescue ArgumentError
+        0
       end
     end
   end

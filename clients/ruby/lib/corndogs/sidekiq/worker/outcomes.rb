@@ -3,8 +3,8 @@
 module Corndogs
   module Sidekiq
     # Stores the outcomes of attempts, and waits for the server if necessary.
-    class Outcomes
-      # A proxy's error or an expired token says nothing about the outcome.
+    class Outcomes # rubocop:disable Metrics/ClassLength
+      # A proxy's error or an expired token says nothing about the outcome, unless the error concerns its size.
       RETRIED_CODES = [nil, "unauthenticated"].freeze
       MAX_BATCH = 100
       MAX_DELAY = 365 * 86_400
@@ -105,6 +105,10 @@ module Corndogs
       def complete_batch
         batch = [@completions.pop]
         batch << @completions.pop until @completions.empty? || batch.size == MAX_BATCH
+        Submits.batches(batch.map(&:last)).each { |requests| complete_together(batch.shift(requests.size)) }
+      end
+
+      def complete_together(batch)
         batch.zip(call("CompleteTasks", { tasks: batch.map(&:last) })["results"]) do |(lease, request), result|
           finish(lease) do
             next if result["code"].nil? || (result["reason"] == "lease_lost" && complete_late(lease, request))
@@ -113,7 +117,16 @@ module Corndogs
           end
         end
       rescue Rejected
-        batch.each { |lease, request| finish(lease) { call("CompleteTask", request) } }
+        batch.each { |lease, request| finish(lease) { complete_alone(request) } }
+      end
+
+      # A failure would repeat a job that has succeeded.
+      def complete_alone(request)
+        call("CompleteTask", request)
+      rescue Rejected => e
+        raise unless e.too_large? && request.key?(:result)
+
+        call("CompleteTask", request.except(:result).update(resultMissing: "the result exceeds a request size limit"))
       end
 
       # The next attempt would freeze its worker too, and so would each further one.
@@ -129,7 +142,7 @@ module Corndogs
       def call(name, request)
         Sidekiq.cluster.call(name, request, retry_for: Float::INFINITY)
       rescue Rejected => e
-        raise unless RETRIED_CODES.include?(e.code)
+        raise if e.too_large? || !RETRIED_CODES.include?(e.code)
 
         Background.warn(e.message)
         sleep 0.5
