@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from document_reader import blocks
 from polling import until
+from proxies import documented
 from servers import BINARY, PATIENCE, ROOT, environment
 from sidekiq import GEM, NEWEST, needs_ruby, ruby
 
@@ -166,6 +167,16 @@ def test_running_jobs_survive_a_shutdown_and_a_kill(connected, major):
     (app.home / "go").touch()
     app.worker("-C", "sidekiq.yml")
     assert app.wait("finished", 2) == ["a", "b"]
+
+
+@pytest.mark.parametrize("language", ["nginx", "haproxy"])
+def test_jobs_run_through_the_documented_proxy(server, app, language):
+    (app.home / "go").touch()
+    with documented(language, server.port) as (_, http1):
+        app.variables["CORNDOGS_ADDRESS"] = f"127.0.0.1:{http1}"
+        app.evaluate('Gated.perform_async("a", "b")')
+        app.worker()
+        assert app.wait("finished", 2) == ["a", "b"]
 
 
 def test_an_outage_fails_a_producer_but_not_a_running_job(server, connected):

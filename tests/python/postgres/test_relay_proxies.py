@@ -1,15 +1,15 @@
 """The relay behind nginx and PgBouncer, and the proxy configurations in the manual."""
 
-import re
+import json
 import socket
+import urllib.request
 
 import pytest
 from databases import Postgres, sql
-from document_reader import blocks
-from proxies import POOLER_PASSWORD, nginx, pgbouncer, pooled_url, run_haproxy, run_nginx
+from proxies import POOLER_PASSWORD, documented, nginx, pgbouncer, pooled_url
 from relay_support import assert_ends, assert_hears_notify, assert_relays, insert_in_order
 from relays import claim_all, refused_rows, uuids
-from servers import Server
+from servers import PATIENCE, Server
 
 
 @pytest.mark.parametrize("settings", ["", "client_max_body_size 100k;"])
@@ -34,10 +34,19 @@ def test_gateway_error_is_explained(launch, outbox: str) -> None:
 
 @pytest.mark.parametrize("language", ["nginx", "haproxy"])
 def test_documented_configuration_works(language: str, launch, outbox: str, shared: Server, queue: str) -> None:
-    [config] = [block.text for block in blocks("docs/operations/proxies.md") if block.language == language]
-    config = re.sub(r"node\d:5080", f"127.0.0.1:{shared.port}", config.replace("*:5080", "127.0.0.1:PORT"))
-    with {"nginx": run_nginx, "haproxy": run_haproxy}[language](config) as proxy, launch("relay", outbox, proxy.port) as program:
+    with documented(language, shared.port) as (http2, _), launch("relay", outbox, http2) as program:
         assert_relays(program, outbox, shared, queue)
+
+
+@pytest.mark.parametrize("language", ["nginx", "haproxy"])
+def test_documented_configuration_serves_http1(language: str, shared: Server, queue: str) -> None:
+    body = json.dumps({"queue": queue, "payload": "AAAA" * 300_000}).encode()
+    with documented(language, shared.port) as (_, http1):
+        url = f"http://127.0.0.1:{http1}/corndogs.v1alpha1.CorndogsService/SubmitTask"
+        request = urllib.request.Request(url, body, {"content-type": "application/json"})
+        with urllib.request.urlopen(request, timeout=PATIENCE) as response:
+            task = json.load(response)["task"]
+    assert uuids(claim_all(shared, queue)) == [task["uuid"]]
 
 
 @pytest.mark.parametrize("query", ["", "?pgbouncer=true"])

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import shutil
 import signal
 import socket
@@ -13,6 +14,7 @@ from pathlib import Path
 
 import pytest
 from databases import USER
+from document_reader import blocks
 from relays import until
 from servers import PATIENCE, free_ports
 
@@ -66,6 +68,17 @@ def run_nginx(http: str) -> RunningProxy:
 
 def run_haproxy(config: str) -> RunningProxy:
     return _run("haproxy", ["-db", "-f", "config"], config=config)
+
+
+@contextlib.contextmanager
+def documented(language: str, port: int) -> Iterator[tuple[int, int]]:
+    """Runs the manual's configuration in front of a node. Yields the ports for HTTP/2 and for HTTP/1.1."""
+    [config] = [block.text for block in blocks("docs/operations/proxies.md") if block.language == language]
+    [second] = free_ports(1)
+    local = config.replace("*:5080", "127.0.0.1:PORT").replace("*:5081", f"127.0.0.1:{second}")
+    assert "*:" not in local
+    with {"nginx": run_nginx, "haproxy": run_haproxy}[language](re.sub(r"node\d:5080", f"127.0.0.1:{port}", local)) as proxy:
+        yield proxy.port, second if "*:5081" in config else proxy.port
 
 
 def nginx(ports: list[int], settings: str = "") -> RunningProxy:
