@@ -213,6 +213,32 @@ def test_failed_schedule_is_reported_with_a_signature_to_the_url_in_a_file(start
     until(lambda: "schedule" not in node.incidents())
 
 
+@pytest.mark.parametrize(("name", "content"), [("url", None), ("url", ""), ("key", None), ("key", "")])
+def test_unusable_secret_stops_only_a_new_node(start, tmp_path, webhook, name, content):
+    texts = {"url": webhook.url, "key": "whsec_" + base64.b64encode(b"k" * 32).decode()}
+    for file, text in texts.items():
+        (tmp_path / file).write_text(text)
+    options = ["--notify-url-file", str(tmp_path / "url"), "--notify-secret-file", str(tmp_path / "key")]
+    server = start(*options)
+    server.stop()
+    broken = tmp_path / name
+    broken.unlink()
+    if content is None:
+        checked = run("run", "--check", "--allow-missing-files", *options)
+        assert checked.returncode == 0 and str(broken) in checked.stderr, checked
+    else:
+        broken.write_text(content)
+    new = run("run", "--data-dir", tmp_path / "new", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", *options)
+    assert new.returncode and str(broken) in new.stderr, new
+
+    server.start_again()
+    assert "cannot send notifications" in server.stderr()
+    address = Node(server.port).address
+    assert str(broken) in run("notifications", "test", *address).stderr
+    broken.write_text(texts[name])
+    assert run("notifications", "test", *address).returncode == 0
+
+
 def test_configuration_errors_do_not_reveal_the_url(tmp_path):
     url = f"http://127.0.0.1:1/{SECRET}"
     (tmp_path / "file").write_text(f"notify-url = {url}\n")

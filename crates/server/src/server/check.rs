@@ -7,7 +7,7 @@ use super::certificates::NodeTls;
 use super::error::{ServerError, start_error};
 use super::{config_checks, logging};
 use crate::access::files::{MissingFiles, load_rules};
-use crate::config::Config;
+use crate::config::{Config, NotifyConfig};
 use crate::reload::{FileError, IncludedFiles, NamedFile};
 use crate::tls::{PeerFiles, ServerFiles, ServerTls, check_certificate_file, check_key_file};
 
@@ -15,7 +15,7 @@ use crate::tls::{PeerFiles, ServerFiles, ServerTls, check_certificate_file, chec
 /// the upgrade of a cluster that runs with them. `missing_config` is the configuration file, if it doesn't exist.
 ///
 /// # Errors
-/// What would make a restarting node exit, or a misspelled environment variable.
+/// What would make a restarting node exit, an unusable webhook, or a misspelled environment variable.
 pub fn check(
     mut config: Config,
     missing: MissingFiles,
@@ -30,9 +30,7 @@ pub fn check(
     config.reject_misspelled_variables()?;
     if missing == MissingFiles::Allow {
         skip_missing_tls_files(&mut config)?;
-        config
-            .notify
-            .take_if(|notify| notify.files().any(|file| !file.path.exists()));
+        skip_missing_webhook_files(&mut config)?;
     }
     config_checks::check_webhook(&config)?;
     config_checks::check_settings(&config, false)?;
@@ -41,6 +39,15 @@ pub fn check(
         check_access(file, missing)?;
     }
     check_addresses(&config)
+}
+
+fn skip_missing_webhook_files(config: &mut Config) -> Result<(), FileError> {
+    let mut is_complete = true;
+    for file in config.notify.iter().flat_map(NotifyConfig::files) {
+        is_complete &= MissingFiles::Allow.apply(file.read())?.is_some();
+    }
+    config.notify.take_if(|_| !is_complete);
+    Ok(())
 }
 
 /// Removes the TLS settings that can't be loaded because a file is missing, and checks their other files individually.

@@ -15,8 +15,15 @@ use crate::tls::secret_warnings::{self, SecretWarning};
 /// # Errors
 /// The problem that must be fixed, if the data directory is new.
 pub(super) fn check_config(config: &Config) -> Result<(), ServerError> {
-    check_settings(config, !is_initialized(&config.data_dir))?;
-    check_webhook(config)
+    let is_new = !is_initialized(&config.data_dir);
+    check_settings(config, is_new)?;
+    match check_webhook(config) {
+        Err(error) if !is_new => {
+            tracing::warn!("{error}; this node cannot send notifications until the file is fixed");
+            Ok(())
+        }
+        checked => checked,
+    }
 }
 
 /// Checks the files of the webhook, without calling it.
