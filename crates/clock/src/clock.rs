@@ -40,8 +40,28 @@ const BOOT_CLOCK: ClockId = ClockId::Monotonic;
 
 /// The time since an arbitrary point. It never decreases, and includes time during which the machine is suspended.
 pub fn monotonic() -> Duration {
+    static HIGHEST: HighestReading = HighestReading::new();
     let now = clock_gettime(BOOT_CLOCK);
-    Duration::new(now.tv_sec.unsigned_abs(), now.tv_nsec.unsigned_abs() as u32)
+    let now = Duration::new(now.tv_sec.unsigned_abs(), now.tv_nsec.unsigned_abs() as u32);
+    if cfg!(target_os = "linux") {
+        return now;
+    }
+    // The clock of macOS can step back by a few microseconds.
+    HIGHEST.raise_to(now)
+}
+
+struct HighestReading(Mutex<Duration>);
+
+impl HighestReading {
+    const fn new() -> Self {
+        Self(Mutex::new(Duration::ZERO))
+    }
+
+    fn raise_to(&self, reading: Duration) -> Duration {
+        let mut highest = self.0.lock();
+        *highest = reading.max(*highest);
+        *highest
+    }
 }
 
 /// What drives a [`Clock`]: the monotonic time, plus the offset by which a test has advanced it.
@@ -215,6 +235,13 @@ mod tests {
     use super::*;
 
     const S: i64 = NS_PER_S;
+
+    #[test]
+    fn reading_that_steps_back_is_raised_to_the_highest_one() {
+        let highest = HighestReading::new();
+        let readings = [20, 10, 21].map(|us| highest.raise_to(Duration::from_micros(us)));
+        assert_eq!(readings, [20, 20, 21].map(Duration::from_micros));
+    }
 
     /// A clock that was last read ten seconds after boot.
     fn clock_at(wall_s: i64) -> ClockState {
