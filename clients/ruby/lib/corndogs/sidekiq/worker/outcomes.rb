@@ -3,10 +3,11 @@
 module Corndogs
   module Sidekiq
     # Stores the outcomes of attempts, and waits for the server if necessary.
-    class Outcomes # rubocop:disable Metrics/ClassLength
+    class Outcomes
+      include Completions
+
       # A proxy's error or an expired token says nothing about the outcome, unless the error concerns its size.
       RETRIED_CODES = [nil, "unauthenticated"].freeze
-      MAX_BATCH = 100
       MAX_DELAY = 365 * 86_400
 
       def initialize(leases)
@@ -100,43 +101,6 @@ module Corndogs
         raise Rejected, skipped.keys.join(", ") if skipped
       rescue Rejected => e
         ::Sidekiq.logger.error("Job #{task.jid} retries in #{task.queue} instead of #{queue}: #{e.message}")
-      end
-
-      def complete_batch
-        batch = [@completions.pop]
-        batch << @completions.pop until @completions.empty? || batch.size == MAX_BATCH
-        Submits.batches(batch.map(&:last)).each { |requests| complete_together(batch.shift(requests.size)) }
-      end
-
-      def complete_together(batch)
-        batch.zip(call("CompleteTasks", { tasks: batch.map(&:last) })["results"]) do |(lease, request), result|
-          finish(lease) do
-            next if result["code"].nil? || (result["reason"] == "lease_lost" && complete_late(lease, request))
-
-            raise Rejected.new(result["message"], nil, result["reason"])
-          end
-        end
-      rescue Rejected
-        batch.each { |lease, request| finish(lease) { complete_alone(request) } }
-      end
-
-      # A failure would repeat a job that has succeeded.
-      def complete_alone(request)
-        call("CompleteTask", request)
-      rescue Rejected => e
-        raise unless e.too_large? && request.key?(:result)
-
-        call("CompleteTask", request.except(:result).update(resultMissing: "the result exceeds a request size limit"))
-      end
-
-      # The next attempt would freeze its worker too, and so would each further one.
-      def complete_late(lease, request)
-        return false unless @leases.frozen_since?(lease.received_at)
-
-        task = Task.new(call("GetTask", { uuid: lease.task.uuid }).fetch("task", {}))
-        return false unless task.lease_expired? && task.requeued_at == lease.task.requeued_at && task.state != "dead"
-
-        call("CompleteTask", { uuid: task.uuid, currentState: task.state, **request.slice(:result, :resultMissing) }).key?("task")
       end
 
       def call(name, request)
