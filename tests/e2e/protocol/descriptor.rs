@@ -414,6 +414,7 @@ QueueSettings: paused_functions 24 repeated PausedFunction
 PausedFunction: function 1, since 2 int64, paused_until 3 int64, reason 4
 PauseFunction: function 1, paused 2 bool, pause_for 3 int64, reason 4
 SetQueueRequest: pause_function 24 PauseFunction
+ListTasksRequest: search 17 repeated string
 ";
 
 const SCHEDULE_CALLS: &str =

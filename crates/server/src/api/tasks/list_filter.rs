@@ -1,5 +1,5 @@
 //! Translates task filters, and applies the conditions that only reads support: parts of the uuid, the error or the
-//! payload, arguments, a metadata value under any key, and the failure cause.
+//! payload, arguments, search terms, a metadata value under any key, and the failure cause.
 
 use bytes::Bytes;
 use uuid::Uuid;
@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::arguments::{self, ArgumentCondition};
 use super::celery::message::Message;
 use super::json_text;
+use super::search_term::SearchTerm;
 use crate::api::convert::statuses;
 use crate::api::convert::validate::{self, CheckResult, invalid};
 use crate::error_causes;
@@ -23,6 +24,8 @@ const UUID_DIGITS: usize = 32;
 const MAX_SEARCHED_BYTES: usize = 64 << 10;
 /// Confirms that a list applies `arguments`, which earlier servers ignore.
 pub const ARGUMENT_SEARCH: &str = "argument_search";
+const UNREADABLE_ARGUMENTS: &str =
+    "Some tasks could not be searched, because their arguments exceed 256 KiB or are not JSON.";
 
 /// How a payload compares with the conditions. The texts are notes for the user.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,6 +51,7 @@ pub struct ListFilter {
     pasted_error: Option<String>,
     payload_part: String,
     arguments: Vec<ArgumentCondition>,
+    search: Vec<SearchTerm>,
     status: String,
     /// Lowercase hex digits.
     uuid_suffix: String,
@@ -76,8 +80,10 @@ impl ListFilter {
         let error = request.cause.as_deref().filter(|_| !is_known_cause);
         let arguments = request.arguments.iter();
         let arguments = arguments.map(|term| ArgumentCondition::parse(term));
+        let search = request.search.iter().map(|term| SearchTerm::parse(term));
         Ok(Self {
             arguments: arguments.collect::<CheckResult<_>>()?,
+            search: search.collect::<CheckResult<_>>()?,
             pasted_error: error
                 .map(error_causes::extract_cause)
                 .filter(|masked| !masked.is_empty()),
@@ -102,6 +108,7 @@ impl ListFilter {
         let part = Some(&*self.error_part).filter(|part| !part.is_empty());
         let mut method = format!("{method}{}", self.uuid_suffix);
         method.extend(self.arguments.iter().map(|it| format!("{it:?}")));
+        method.extend(self.search.iter().map(|it| format!("{it:?}")));
         let method = match (&*self.payload_part, &*self.status) {
             ("", "") => method,
             words => format!("{method}{words:?}"),
@@ -160,7 +167,7 @@ impl ListFilter {
 
     /// Whether any condition concerns the payload.
     pub fn reads_payloads(&self) -> bool {
-        !self.payload_part.is_empty() || !self.arguments.is_empty()
+        !self.payload_part.is_empty() || !self.arguments.is_empty() || !self.search.is_empty()
     }
 
     /// Whether a task's payload meets its conditions. Fails as [`load_payload`] does.
@@ -169,10 +176,27 @@ impl ListFilter {
             return Ok(PayloadMatch::Yes);
         }
         let payload = load_payload(row)?;
-        Ok(match self.matches_text(&payload) {
+        let found = match self.matches_text(&payload) {
             PayloadMatch::Yes if !self.arguments.is_empty() => self.matches_arguments(&payload),
             found => found,
+        };
+        Ok(match found {
+            PayloadMatch::Yes => self.matches_search(row, &payload),
+            found => found,
         })
+    }
+
+    fn matches_search(&self, row: &TaskRow, payload: &[u8]) -> PayloadMatch {
+        let missing = self.search.iter().filter(|term| !term.matches_row(row));
+        let mut missing = missing.peekable();
+        if missing.peek().is_none() {
+            return PayloadMatch::Yes;
+        }
+        match arguments::decode(payload) {
+            Some(found) if missing.all(|term| term.matches_arguments(&found)) => PayloadMatch::Yes,
+            Some(_) => PayloadMatch::No,
+            None => PayloadMatch::Unknown(UNREADABLE_ARGUMENTS),
+        }
     }
 
     fn matches_text(&self, payload: &[u8]) -> PayloadMatch {
@@ -217,9 +241,7 @@ impl ListFilter {
                  To find them, search for VALUE without a name, or for *VALUE*.",
             ),
             Some(_) => PayloadMatch::No,
-            None => PayloadMatch::Unknown(
-                "Some tasks could not be searched, because their arguments exceed 256 KiB or are not JSON.",
-            ),
+            None => PayloadMatch::Unknown(UNREADABLE_ARGUMENTS),
         }
     }
 

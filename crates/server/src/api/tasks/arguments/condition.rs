@@ -61,6 +61,16 @@ impl ArgumentCondition {
         })
     }
 
+    /// Matches any value that contains this lowercase text, in which no character is special.
+    pub fn containing(text: &str) -> Self {
+        Self {
+            path: None,
+            text: text.to_owned(),
+            number: None,
+            comparison: Comparison::Contains,
+        }
+    }
+
     pub fn matches(&self, arguments: &Value) -> bool {
         let test = |value: &Value| self.compare(value, self.comparison);
         let Some(path) = &self.path else {

@@ -36,7 +36,7 @@ const MAX_NAMESPACES: usize = 8;
 const MAX_TRIGGER_ENTRIES: usize = 1000;
 
 /// The maximum number of entries for each repeated field and map in a request.
-const ENTRY_LIMITS: [(&str, usize); 38] = [
+const ENTRY_LIMITS: [(&str, usize); 39] = [
     ("FindTasksRequest.ids", MAX_FOUND_IDS),
     ("FinishAttemptRequest.tasks", MAX_FURTHER_TASKS),
     ("FinishAttemptRequest.records", MAX_NAMESPACES),
@@ -57,6 +57,7 @@ const ENTRY_LIMITS: [(&str, usize); 38] = [
     ("GetNextTaskRequest.queues", MAX_QUEUES),
     ("GetNextTaskRequest.queue_weights", MAX_QUEUES + 1),
     ("ListTasksRequest.arguments", MAX_ARGUMENTS),
+    ("ListTasksRequest.search", MAX_ARGUMENTS),
     ("ListCausesRequest.arguments", MAX_ARGUMENTS),
     ("TaskFilter.metadata", MAX_METADATA_ENTRIES),
     ("TaskFilter.statuses", MAX_METADATA_ENTRIES),

@@ -1,0 +1,76 @@
+//! One entry of `ListTasksRequest.search`, which may match any field that users search by.
+
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::arguments::ArgumentCondition;
+use crate::api::convert::validate::{self, CheckResult, invalid};
+use crate::queue::TaskRow;
+
+/// A shorter text, such as an order number, would match uuids by chance.
+const MIN_UUID_DIGITS: usize = 8;
+
+#[derive(Debug)]
+pub struct SearchTerm {
+    /// In lowercase.
+    text: String,
+    /// The first and last hex digits of a uuid, if the text can be a short id.
+    uuid_ends: Option<(String, String)>,
+    /// The text as a part of any argument, and as a condition if it is one.
+    arguments: Vec<ArgumentCondition>,
+}
+
+impl SearchTerm {
+    /// Rejects an empty term, so that an unset variable doesn't select all tasks.
+    pub fn parse(term: &str) -> CheckResult<Self> {
+        validate::message("search", term)?;
+        let text = term.trim().to_lowercase();
+        if text.is_empty() {
+            return invalid("search", "a term must not be empty");
+        }
+        let mut arguments = vec![ArgumentCondition::containing(&text)];
+        arguments.extend(ArgumentCondition::parse(term).ok());
+        Ok(Self {
+            uuid_ends: uuid_ends(&text),
+            arguments,
+            text,
+        })
+    }
+
+    /// Whether the task has the term outside its payload.
+    pub fn matches_row(&self, row: &TaskRow) -> bool {
+        let contains = |text: &str| text.to_lowercase().contains(&self.text);
+        let mut metadata = row.extras.metadata.iter();
+        self.matches_uuid(&row.uuid)
+            || contains(row.original_unique_key())
+            || contains(&row.extras.last_error)
+            || metadata.any(|(key, value)| {
+                self.matches_entry(key, value) || (&**key == "function" && contains(value))
+            })
+    }
+
+    pub fn matches_arguments(&self, arguments: &Value) -> bool {
+        self.arguments.iter().any(|it| it.matches(arguments))
+    }
+
+    /// Metadata must match entirely, because trace ids and job ids contain short numbers by chance.
+    fn matches_entry(&self, key: &str, value: &str) -> bool {
+        let name = self.text.strip_suffix(&value.to_lowercase());
+        name.is_some_and(|name| {
+            name.is_empty() || name.strip_suffix('=') == Some(&key.to_lowercase())
+        })
+    }
+
+    fn matches_uuid(&self, uuid: &Uuid) -> bool {
+        self.uuid_ends.as_ref().is_some_and(|(first, last)| {
+            let digits = uuid.simple().to_string();
+            digits.starts_with(first) && digits.ends_with(last)
+        })
+    }
+}
+
+fn uuid_ends(text: &str) -> Option<(String, String)> {
+    let digits = text.replace('-', "").replace('…', ".");
+    let (first, last) = digits.split_once('.').unwrap_or((&digits, ""));
+    (first.len() >= MIN_UUID_DIGITS).then(|| (first.into(), last.trim_start_matches('.').into()))
+}
