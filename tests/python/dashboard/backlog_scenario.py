@@ -117,13 +117,7 @@ class MailBacklog(Scenario):
         self.wait(LATE_S)
 
     def screenshots(self) -> dict[str, str]:
-        dead = {"filter": {"queue": "webhooks", "currentState": "dead"}}
-        uuid = self.call("ListTasks", dead)["tasks"][0]["task"]["uuid"]
-        names = ["functions", "limits", "workers", "schedules", "cluster", "audit"]
-        pages = {"overview": "", "queue": "queue/mail", "tasks": "tasks?queue=webhooks&key=tenant&value=acme"}
-        pages["function"] = "functions/send_mail?queue=mail"
-        pages["steps"] = f"task/{self.refund}"
-        return {**pages, "task": f"task/{uuid}", **dict(zip(names, names, strict=True)), "no-quorum": ""}
+        return {"overview": "", "settings": "queue/webhooks", "tasks": "tasks", "steps": f"task/{self.refund}"}
 
     def prepare(self) -> None:
         for queue in QUEUES:

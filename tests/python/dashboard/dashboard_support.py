@@ -19,6 +19,19 @@ def encode(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
+def open_tab(page, tab: str, name: str = "") -> None:
+    """Clicks a tab, and then one of its pages."""
+    page.get_by_role("navigation", name="Sections").get_by_role("link", name=tab).click()
+    if name:
+        page.get_by_role("navigation", name="Pages").get_by_role("link", name=name).click()
+
+
+def open_settings(page):
+    """Expands the form on a queue's page, and returns it."""
+    page.locator("summary").get_by_text("Settings", exact=True).click()
+    return page.get_by_role("form", name="Settings")
+
+
 def fill(server):
     """Creates completed, failed, dead and waiting tasks, a paused queue, and a schedule. Returns the uuid of a dead task."""
     payload = base64.b64encode(b'{"to": "ann"}').decode()

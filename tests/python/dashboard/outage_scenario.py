@@ -103,7 +103,7 @@ class Outage(Scenario):
                 self.wait(0.1)
 
     def screenshots(self) -> dict[str, str]:
-        return {"dead": "dead", "runs": "runs"}
+        return {"dead": "dead"}
 
     def prepare(self) -> None:
         # Else those that are tried again would keep others from their first failure.

@@ -3,10 +3,10 @@
 import contextlib
 import re
 from pathlib import Path
-from typing import Any
 from urllib.parse import urlsplit
 
 from browsers import launch
+from dashboard_support import open_settings
 from playwright.sync_api import Browser, Route, TimeoutError, sync_playwright
 from scenario import Scenario
 from servers import Cluster
@@ -16,9 +16,8 @@ try:
 except ImportError:
     Image = None
 
-DESK, PHONE = {"width": 1280, "height": 960}, {"width": 390, "height": 800}
+DESK = {"width": 1280, "height": 960}
 COLORS = 256
-LOOKS: dict[str, dict[str, Any]] = {"": {}, "-dark": {"color_scheme": "dark"}, "-phone": {"viewport": PHONE}}
 
 
 def serve(files: Path, route: Route) -> None:
@@ -30,18 +29,20 @@ def serve(files: Path, route: Route) -> None:
         route.continue_()
 
 
-def take(browser: Browser, address: str, screenshot: Path, files: Path | None, window: dict[str, Any]) -> None:
-    page = browser.new_page(**{"viewport": DESK, **window})
+def take(browser: Browser, address: str, screenshot: Path, files: Path | None) -> None:
+    page = browser.new_page(viewport=DESK)
     if files:
         page.route(re.compile(r"/[\w-]+\.(js|css)$"), lambda route: serve(files, route))
     page.on("pageerror", lambda error: print(f"{screenshot.name}: {error}"))
     page.goto(address)
     # Pages without a table get a screenshot, too.
     with contextlib.suppress(TimeoutError):
-        page.locator("main tbody tr, main :text('unreachable')").first.wait_for(timeout=10_000)
-    if "#/queue/" in address or "#/functions/" in address:
+        page.locator("main tbody tr").first.wait_for(timeout=10_000)
+    if screenshot.stem == "settings":
+        open_settings(page).get_by_label("Maximum attempts").fill("5")
+    elif "#/queue/" in address:
         page.get_by_label("Time range").select_option("15 minutes")
-        page.locator(".sums" if "#/queue/" in address else ".chart").wait_for()
+        page.locator(".sums").wait_for()
     # A page makes several requests; wait for the slowest.
     page.wait_for_timeout(3000)
     page.screenshot(path=screenshot)
@@ -51,16 +52,11 @@ def take(browser: Browser, address: str, screenshot: Path, files: Path | None, w
 
 
 def take_screenshots(cluster: Cluster, directory: Path, files: Path | None, day: Scenario) -> None:
-    """Takes the screenshots that the documentation links; the overview also dark and on a phone. May stop two nodes."""
+    """Takes the screenshots that the documentation links."""
     directory.mkdir(parents=True, exist_ok=True)
     with sync_playwright() as playwright:
         browser = launch(playwright)
         for name, path in day.screenshots().items():
-            if name == "no-quorum":
-                for node in (1, 2):
-                    cluster.kill(node)
-            for look, window in (LOOKS if name == "overview" else {"": {}}).items():
-                day.wait(0)
-                address = f"http://127.0.0.1:{cluster.http_ports[0]}/#/{path}"
-                take(browser, address, directory / f"{name}{look}.png", files, window)
+            day.wait(0)
+            take(browser, f"http://127.0.0.1:{cluster.http_ports[0]}/#/{path}", directory / f"{name}.png", files)
         browser.close()

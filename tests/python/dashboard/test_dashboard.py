@@ -8,7 +8,7 @@ import subprocess
 import time
 
 from accessibility import violations
-from dashboard_support import PAGES, call, fill
+from dashboard_support import PAGES, call, fill, open_settings, open_tab
 from playwright.sync_api import expect
 from servers import BINARY
 
@@ -66,7 +66,7 @@ def test_resume_requeue_and_cancel(start, open_page):
     expect(dialog.get_by_role("button")).to_have_text(["Cancel 3 tasks", "Keep them"])
     dialog.get_by_role("button", name="Cancel 3 tasks").click()
     expect(page.get_by_text("No matching tasks.")).to_be_visible()
-    page.get_by_role("link", name="Audit").click()
+    open_tab(page, "Cluster", "Audit")
     expect(page.get_by_text("canceled 3 tasks (queue mail)")).to_be_visible()
 
 
@@ -84,7 +84,7 @@ def test_unapplied_filter_is_kept_and_disables_bulk_operations(start, open_page)
     expect(page.get_by_label("Queue", exact=True)).to_have_value("vid")
     expect(cancel).to_be_enabled()
     page.get_by_label("Queue", exact=True).fill("video")
-    page.get_by_role("button", name="Apply filters").click()
+    page.get_by_role("button", name="Search").click()
     expect(page.locator("tbody tr")).to_have_count(1)
     # Escape returns the focus to the button that opened the dialog.
     cancel.press("Enter")
@@ -103,14 +103,15 @@ def test_payloads_and_limits_keep_their_numbers(start, open_page):
 
     call(server, "SetQueue", {"queue": "50%", "maxInFlight": "7"})
     page.goto(f"http://127.0.0.1:{server.http_port}/#/queue/50%")
-    limits = page.get_by_role("region", name="Limits")
-    label = "Concurrency limit (running tasks)"
-    typed, limit = limits.get_by_label(f"New value: {label}"), limits.locator("tr", has_text=label)
-    typed.press_sequentially("1e")
-    expect(limit.get_by_role("button")).to_be_disabled()
+    form = open_settings(page)
+    typed = form.get_by_label("Concurrency limit (running tasks)")
+    typed.press_sequentially("e")
+    typed.press("Enter")
+    expect(form.locator("input:invalid")).to_have_count(1)
+    assert call(server, "GetQueue", {"queue": "50%"})["settings"]["maxInFlight"] == "7"
     typed.fill("12")
-    limit.get_by_role("button").click()
-    expect(limit.get_by_text("12", exact=True)).to_be_visible()
+    typed.press("Enter")
+    expect(form.get_by_text("0 of 12")).to_be_visible()
     assert call(server, "GetQueue", {"queue": "50%"})["settings"]["maxInFlight"] == "12"
 
 

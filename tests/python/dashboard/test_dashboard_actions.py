@@ -4,7 +4,7 @@ import json
 from datetime import datetime, timezone
 
 import pytest
-from dashboard_support import call, encode
+from dashboard_support import call, encode, open_tab
 from playwright.sync_api import expect
 from test_dashboard_daily_use import MARKUP, claim, confirm, search, submit
 from test_dashboard_limits import set_limit
@@ -50,7 +50,7 @@ def test_tasks_found_by_argument_are_moved_and_rescheduled(shop, open_page):
     expect(page.locator(".badge")).to_have_text("scheduled")
     due = int(call(shop, "GetTask", {"uuid": waiting})["task"]["notBefore"])
     assert round(due / 1e9) == datetime(year, 1, 1, tzinfo=timezone.utc).timestamp()
-    page.get_by_role("link", name="Audit log").click()
+    open_tab(page, "Cluster", "Audit log")
     moved = "moved 1 task (arguments name=ann lee and token=•••): new queue slow"
     expect(page.locator("tbody tr")).to_contain_text(["rescheduled 1 task", moved])
 
@@ -63,7 +63,7 @@ def test_function_is_paused_on_its_page_and_resumed_on_its_queue(shop, open_page
     page = open_page(shop, "tasks", **PHONE)
     expect(page.locator(".excerpt")).to_have_text(['["a,]", 7]', '[9007199254740993, {"token": "•••"}]'])
     expect(page.locator("tbody tr").first).to_be_in_viewport(ratio=1)
-    for summary in ["Filters:", "Actions for"]:
+    for summary in ["More filters", "Actions for"]:
         page.get_by_text(summary).click()
     assert_fits_a_phone(page)
     page.locator("tbody a").last.click()
@@ -78,7 +78,7 @@ def test_function_is_paused_on_its_page_and_resumed_on_its_queue(shop, open_page
     pauses = page.get_by_role("list", name="Paused functions")
     expect(pauses).to_contain_text("bad deploy")
     assert claim(shop)["uuid"] == other
-    page.get_by_role("link", name="Audit log").click()
+    open_tab(page, "Cluster", "Audit log")
     expect(page.locator("tbody tr").first).to_contain_text(f"paused the function {MARKUP} in the queue mail: bad deploy")
     page.get_by_role("link", name="mail", exact=True).click()
     pauses.get_by_role("button", name="Resume").click()

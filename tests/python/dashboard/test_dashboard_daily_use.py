@@ -5,7 +5,7 @@ import re
 
 import pytest
 from accessibility import violations
-from dashboard_support import call, encode
+from dashboard_support import call, encode, open_settings, open_tab
 from playwright.sync_api import expect
 from servers import ServerClock
 from test_dashboard_incidents import ago, die
@@ -72,6 +72,7 @@ def test_requeue_and_run_now_affect_only_their_own_statuses(shop, open_page):
     expect(page.get_by_text("2 requeued")).to_be_visible()
     assert statuses(shop) == {"scheduled": 3, "waiting": 2}
 
+    page.get_by_text("More filters").click()
     page.get_by_label("Sort by").select_option("Due first")
     page.get_by_role("button", name="Apply filters").click()
     expect(page.locator("tbody tr")).to_contain_text(["due in 3 h", "due in 5 h", "due in 9 h"])
@@ -137,7 +138,7 @@ def test_finished_task_shows_its_values_and_runs_again(shop, clock, open_page):
     confirm(page, "Rerun")
     expect(page.locator(".badge")).to_have_text("waiting")
     assert call(shop, "GetNextTask", {"queue": "mail"})["task"]["payload"] == encode('{"id": 9007199254740993}')
-    page.get_by_role("link", name="Audit log").click()
+    open_tab(page, "Cluster", "Audit log")
     expect(page.get_by_text(f"reran the task {uuid}")).to_be_visible()
 
 
@@ -208,7 +209,7 @@ def test_submitted_markup_stays_text_in_pages_and_links(shop, open_page):
         (names.last, "Tasks"),
         (row, MARKUP),
         (names.first, f"Function {MARKUP}"),
-        (page.get_by_role("link", name="Functions"), "Functions"),
+        (page.get_by_role("navigation", name="Pages").get_by_role("link", name="Functions"), "Functions"),
         (row, f"Function {MARKUP}"),
         (page.get_by_role("link", name="Completed tasks"), "Tasks"),
     ]:
@@ -263,7 +264,7 @@ def test_queue_limits_appear_in_both_views(shop, open_page):
     settings = page.get_by_role("region", name="Queue settings")
     expect(settings).to_contain_text("concurrency 3, rate limit 10 per minute")
     settings.get_by_role("link", name="mail").click()
-    expect(page.locator("tr", has_text="Rate limit (tasks per period)")).to_contain_text("10")
+    expect(open_settings(page).get_by_label("Rate limit (tasks per period)")).to_have_value("10")
 
 
 def test_delayed_workflow_is_found_by_label_and_names_its_failed_step(shop, clock, open_page):
@@ -293,10 +294,10 @@ def test_largest_queue_is_shown_and_can_be_limited(shop, open_page):
     assert not violations(page)
 
     storage.get_by_role("link", name="videos").click()
-    limits = page.get_by_role("region", name="Limits")
-    for label, typed, shown in [("Maximum size", "4194304", "4.0 MiB"), ("Dead task retention", "900", "900")]:
-        row = limits.locator("tr", has_text=label)
-        row.get_by_label("New value").fill(typed)
-        row.get_by_role("button").click()
-        expect(row).to_contain_text(shown)
+    form = open_settings(page)
+    form.get_by_label("Maximum size").fill("4194304")
+    form.get_by_label("Dead task retention").fill("900")
+    form.get_by_role("button", name="Save changes").click()
+    expect(form).to_contain_text("of 4.0 MiB")
+    assert call(shop, "GetQueue", {"queue": "videos"})["settings"]["deadRetention"] == "900"
     expect(storage).to_contain_text("600.3 KiB")

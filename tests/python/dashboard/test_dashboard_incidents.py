@@ -8,7 +8,7 @@ from urllib.error import HTTPError
 
 import pytest
 from accessibility import violations
-from dashboard_support import call, encode
+from dashboard_support import call, encode, open_tab
 from playwright.sync_api import expect
 from test_dashboard_phone import DESK, LEAST_TAP, LOW, PHONE, WIDER
 
@@ -188,14 +188,14 @@ def test_bulk_operation_shows_its_outcome(start, open_page):
     task = call(server, "GetNextTask", {"queue": "mail"})["task"]
     call(server, "CompleteTask", {"uuid": task["uuid"], "attempt": task["attempt"]})
     expect(receipt).to_contain_text("3 requeued: 1 finished or canceled, 2 waiting")
-    page.get_by_role("link", name="Audit").click()
+    open_tab(page, "Cluster", "Audit")
     expect(receipt).to_be_empty()
     told = "127.0.0.1 requeued 3 tasks (dead in mail, error no route): 1 finished or canceled, 2 waiting"
     expect(page.get_by_text(told)).to_have_count(1)
 
     # A user who is about to repeat the operation is warned.
     die(server, "mail", "no route")
-    page.get_by_role("link", name="Dead-letter queue").click()
+    open_tab(page, "Tasks", "Dead-letter queue")
     page.get_by_role("button", name="Requeue").click()
     expect(page.get_by_role("dialog")).to_contain_text(
         re.compile(r"127\.0\.0\.1 ran the same operation at \d\d:\d\d\. 3 requeued")
@@ -237,7 +237,7 @@ def test_visit_without_token_is_one_audit_record_and_no_error(start, open_page, 
     page = open_page(start("--access", str(file)))
     page.get_by_label("Token").fill("a token")
     page.get_by_role("button", name="Sign in").click()
-    page.get_by_role("link", name="Audit").click()
+    open_tab(page, "Cluster", "Audit")
     trail = page.get_by_role("region", name="Audit log").locator("tbody tr")
     expect(trail).to_have_count(1)
     expect(trail).to_contain_text("127.0.0.1 opened the dashboard without signing in")
@@ -250,7 +250,7 @@ def test_tasks_that_wait_for_their_retry_are_tried_now(start, open_page):
     die(server, "refunds", "no route to host", attempts=5)
     later = call(server, "SubmitTask", {"queue": "charges", "notBefore": ago(-60)})["task"]
     page = open_page(server)
-    page.get_by_role("link", name="Dead-letter queue", exact=True).click()
+    open_tab(page, "Tasks", "Dead-letter queue")
     page.get_by_role("row").filter(has_text="no route").get_by_role("button", name="Requeue retrying").click()
     expect(page.get_by_role("dialog")).to_contain_text("2 tasks")
     page.get_by_role("dialog").get_by_role("button", name="Requeue 2 tasks").click()

@@ -6,7 +6,7 @@ import time
 import urllib.error
 
 from accessibility import violations
-from dashboard_support import call
+from dashboard_support import call, open_settings, open_tab
 from playwright.sync_api import expect
 from test_dashboard_phone import LEAST_TAP, LOW, PHONE, WIDER
 
@@ -68,7 +68,7 @@ def test_the_page_says_which_limit_is_full_and_who_fills_it(start, open_page):
     submit(server, "chat", BAD, costs={"tokens": "20"})
 
     page = open_page(server)
-    page.get_by_role("link", name="Limits").click()
+    open_tab(page, "Queues", "Limits")
     first = page.get_by_role("region", name="Limits by key").locator("tbody tr").first
     for said in ["tokens", "1,000 tokens per day for each org", BAD_KEY, "990 of 1,000"]:
         expect(first).to_contain_text(said)
@@ -228,20 +228,17 @@ def test_fair_scheduling_and_ordering_are_configurable(start, open_page):
     def settings():
         return call(server, "GetQueue", {"queue": "mail"})["settings"]
 
-    page.get_by_label("Group by metadata key").fill("org")
-    page.get_by_role("button", name="Set grouping").click()
-    page.get_by_role("button", name="Enable fair scheduling").click()
+    form = open_settings(page)
+    for label in ["Group by metadata key", "Process in order"]:
+        form.get_by_label(label).fill("org")
+    for label in ["Fair scheduling", "Block on dead tasks", "Order by due time"]:
+        form.get_by_label(label).check()
+    form.get_by_role("button", name="Save changes").click()
     expect(page.get_by_text("Fair scheduling is enabled")).to_be_visible()
     page.get_by_label("Group", exact=True).fill("acme")
     page.get_by_label("Weight (0 for default)").fill("3")
     page.get_by_role("button", name="Set weight").click()
     expect(row(page, "Groups", "acme").get_by_role("cell").last).to_have_text("3")
-    page.get_by_label("Process in order").fill("org")
-    page.get_by_role("button", name="Set ordering").click()
-    page.get_by_role("button", name="Block on dead tasks").click()
-    expect(page.get_by_text("blocks later ones until it is requeued or purged")).to_be_visible()
-    page.get_by_role("button", name="Order by due time").click()
-    expect(page.get_by_text("join the queue when they become due")).to_be_visible()
     now = settings()
     assert now["dueOrder"]
     assert (now["fair"], now["weights"], now["orderBy"], now["deadStopsOrder"]) == (
@@ -257,9 +254,9 @@ def test_fair_scheduling_and_ordering_are_configurable(start, open_page):
         page.get_by_text(f"tasks with org=acme are processed sequentially: {first} (claimed by one) must finish first")
     ).to_be_visible()
     page.goto(f"http://127.0.0.1:{server.http_port}/#/queue/mail")
-    page.get_by_label("Process in order").fill("")
-    page.get_by_role("button", name="Set ordering").click()
-    expect(page.get_by_text("one at a time")).to_have_count(0)
+    open_settings(page).get_by_label("Process in order").fill("")
+    form.get_by_role("button", name="Save changes").click()
+    expect(form.get_by_role("status")).to_contain_text("Saved")
     assert "orderBy" not in settings()
 
 

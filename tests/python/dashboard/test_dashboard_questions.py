@@ -2,7 +2,7 @@
 
 import base64
 
-from dashboard_support import call
+from dashboard_support import call, open_tab
 from playwright.sync_api import expect
 
 SCHEDULES = "ScheduleService"
@@ -71,7 +71,7 @@ def test_a_pause_leaves_the_rest_of_a_schedule_alone(start, open_page):
     expect(page.get_by_role("button", name="Resume")).to_be_visible()
     now = call(server, "GetSchedule", {"name": "nightly"}, SCHEDULES)["schedule"]
     assert (now["cron"], now["paused"]) == ("0 5 * * *", True)
-    page.get_by_role("link", name="Audit").click()
+    open_tab(page, "Cluster", "Audit")
     expect(page.get_by_text("saved the schedule nightly (0 5 * * *, paused)")).to_be_visible()
 
 

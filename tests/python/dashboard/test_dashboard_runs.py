@@ -2,7 +2,7 @@
 
 import hashlib
 
-from dashboard_support import call
+from dashboard_support import call, open_tab
 from playwright.sync_api import expect
 
 
@@ -42,7 +42,7 @@ def test_runs_are_listed_by_state(start, open_page):
     call(server, "GetNextTask", {"queue": "mail"})
     call(server, "CompleteTask", {"uuid": done})
     page = open_page(server)
-    page.get_by_role("link", name="Runs", exact=True).click()
+    open_tab(page, "Tasks", "Runs")
     rows = page.get_by_role("region", name="Runs").locator("tbody tr")
     expect(rows).to_have_count(2)
     expect(rows.filter(has_text="weekly")).to_contain_text("1 completed")
@@ -65,5 +65,5 @@ def test_an_earlier_server_lists_no_runs(start, open_page):
     page = open_page(start())
     refusal = '{"code": "unimplemented", "message": "there is no such call"}'
     page.route("**/ListRuns", lambda route: route.fulfill(status=501, content_type="application/json", body=refusal))
-    page.get_by_role("link", name="Runs", exact=True).click()
+    open_tab(page, "Tasks", "Runs")
     expect(page.get_by_text("This server version cannot list runs")).to_be_visible()

@@ -3,7 +3,7 @@
 import base64
 
 import pytest
-from dashboard_support import call, encode
+from dashboard_support import call, encode, open_tab
 from playwright.sync_api import expect
 from test_dashboard_limits import set_limit
 from test_dashboard_phone import PHONE, assert_fits_a_phone
@@ -47,7 +47,7 @@ def test_suspended_task_is_counted_and_shows_its_timeline(server, suspended, ope
     steps.locator("summary").click()
     expect(steps.locator("pre")).to_contain_text('"last"')
     assert_fits_a_phone(page)
-    page.get_by_role("link", name="Runs").click()
+    open_tab(page, "Tasks", "Runs")
     expect(page.get_by_role("region", name="Suspended workflows")).to_contain_text(suspended[-4:])
 
 

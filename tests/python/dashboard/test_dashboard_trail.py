@@ -2,7 +2,7 @@
 
 import re
 
-from dashboard_support import call, fill
+from dashboard_support import call, fill, open_tab
 from playwright.sync_api import expect
 
 SCHEDULES = "ScheduleService"
@@ -76,44 +76,6 @@ def test_audit_log_can_be_searched(start, open_page):
     page.go_back()
     page.get_by_role("link", name="Older records").click()
     expect(rows).to_have_count(2)
-
-
-def test_rate_limit_and_retry_backoff_are_configurable(start, open_page):
-    server = start()
-    page = open_page(server, "queue/mail")
-    limits = page.get_by_role("region", name="Limits")
-
-    def put(label, number):
-        field = limits.get_by_label(f"New value: {label}")
-        field.fill(number)
-        field.locator("xpath=..").get_by_role("button").click()
-
-    put("Rate limit (tasks per period)", "70")
-    put("Rate limit period (seconds)", "90")
-    expect(limits.get_by_role("row").filter(has_text="Rate limit period")).to_contain_text("90")
-    assert call(server, "GetQueue", {"queue": "mail"})["settings"]["rateLimit"] == {"amount": "70", "per": "90"}
-
-    expect(page.get_by_text("25 attempts over about 12 h")).to_be_visible()
-    expect(limits.get_by_label("New value: Maximum retry delay (seconds)")).to_be_disabled()
-    first = limits.get_by_label("New value: Initial retry delay (seconds)")
-    first.fill("-1")
-    expect(limits.get_by_role("status").filter(has_text="greater than or equal to 0")).to_be_visible()
-    put("Initial retry delay (seconds)", "10")
-    expect(page.get_by_text("25 attempts over about 15 h")).to_be_visible()
-    put("Maximum retry delay (seconds)", "60")
-    expect(page.get_by_text("25 attempts over about 22 min")).to_be_visible()
-    # Unsetting one field keeps the others.
-    put("Maximum retry delay (seconds)", "0")
-    expect(page.get_by_text("25 attempts over about 15 h")).to_be_visible()
-    put("Maximum retry delay (seconds)", "60")
-    put("Backoff factor (%)", "50")
-    expect(limits.get_by_text("must be from 100 to 10000, got 50")).to_be_visible()
-    backoff = call(server, "GetQueue", {"queue": "mail"})["settings"]["defaultRetryBackoff"]
-    assert backoff == {"initial": "10", "cap": "60", "factorPercent": "200"}
-    put("Initial retry delay (seconds)", "0")
-    expect(page.get_by_text("25 attempts over about 12 h")).to_be_visible()
-    page.get_by_role("link", name="Audit").click()
-    expect(page.get_by_text("set the queue mail: default retry backoff none")).to_be_visible()
 
 
 def test_chart_values_are_keyboard_accessible(start, open_page):

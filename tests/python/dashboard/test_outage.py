@@ -102,8 +102,8 @@ def test_may_node_2_be_restarted(reader):
 
 def test_which_run_is_stuck(day, reader):
     reader.reads(reader.incident(day.runs[0]), "depends on a dead task in build")
-    reader.click(reader.page.get_by_role("link", name="Runs"))
-    reader.reads(reader.page.get_by_role("row").filter(has_text=day.runs[0]), "stuck")
+    reader.click(reader.incident(day.runs[0]).get_by_role("link", name=day.runs[0]).first)
+    reader.reads(reader.page.get_by_role("main", name=day.runs[0]), "depends on a dead task in build")
     reader.assert_answered(clicks=1)
 
 

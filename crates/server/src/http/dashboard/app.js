@@ -40,12 +40,30 @@ const PAGES = {
   schedules: ["Schedules", onDemand("./workflows/schedules.js", "Schedules")],
   cluster: ["Cluster", Cluster],
   audit: ["Audit log", Audit],
-  // These have no tab of their own, and highlight the one that leads to them.
+  // These have no link in the navigation, and highlight the page that leads to them.
   queue: [null, onDemand("./queues/queue.js", "Queue"), "queues"],
   task: [null, onDemand("./tasks/task.js", "Task"), "tasks"],
   run: [null, Run, "runs"],
   then: [null, onDemand("./charts/time-range.js", "TimeRange"), ""],
 };
+
+/** Each tab opens its first page, and has its title. A tab with several pages lists them in a second row. */
+const TABS = [
+  { "": "Overview" },
+  { tasks: "All tasks", dead: "Dead-letter queue", runs: "Runs" },
+  { queues: "All queues", functions: "Functions", limits: "Limits" },
+  { schedules: "Schedules" },
+  { workers: "Workers" },
+  { cluster: "Nodes", audit: "Audit log" },
+].map(Object.entries);
+
+function Navigation({ page, parent = page }) {
+  const tab = TABS.find(pages => pages.some(([one]) => one === parent)) ?? TABS[0];
+  const current = one => (one === page ? "page" : one === parent ? "true" : null);
+  return html`<nav aria-label="Sections">${TABS.map(pages => [pages[0][0], pages === tab]).map(([first, isOpen]) => html`
+      <a href=${link(first)} aria-current=${isOpen ? current(first) ?? "true" : null}>${PAGES[first][0]}</a>`)}</nav>
+    ${tab.length > 1 && html`<nav class="pages" aria-label="Pages">${tab.map(([one, title]) => html`<a key=${one} href=${link(one)} aria-current=${current(one)}>${title}</a>`)}</nav>`}`;
+}
 
 function SignIn({ why, done }) {
   const enter = event => {
@@ -125,8 +143,7 @@ function App() {
   return html`<div class="masthead"><h1><a href="#/">Corndogs</a></h1><${Search} />
       <span class="who">${me.data?.name && `signed in as ${me.data.name} · `}${me.data && `node ${me.data.nodeId} · ${me.data.version}`}</span>
       <span class="controls"><${RefreshControls} />${token() && html`<button type="button" onClick=${signOut}>Sign out</button>`}</span></div>
-    <nav aria-label="Pages">${Object.entries(PAGES).filter(([, [title]]) => title).map(([page, [title]]) => html`
-      <a href=${link(page)} aria-current=${page === at.page ? "page" : page === parent ? "true" : null}>${title}</a>`)}</nav>`;
+    <${Navigation} page=${at.page} parent=${parent} />`;
 }
 
 const header = document.createElement("header");

@@ -56,6 +56,7 @@ files! {
     SCRIPT "queues/groups.js";
     SCRIPT "queues/queue.js";
     SCRIPT "queues/queues.js";
+    SCRIPT "queues/settings-form.js";
     SCRIPT "tasks/arguments.js";
     SCRIPT "tasks/bulk-progress.js";
     SCRIPT "tasks/bulk.js";
@@ -66,6 +67,7 @@ files! {
     SCRIPT "tasks/filter.js";
     SCRIPT "tasks/forms.js";
     SCRIPT "tasks/status.js";
+    SCRIPT "tasks/status-tabs.js";
     SCRIPT "tasks/steps.js";
     SCRIPT "tasks/task.js";
     SCRIPT "tasks/tasks.js";
@@ -116,14 +118,16 @@ mod tests {
 
     /// Otherwise a browser would request a script only after it has loaded the one that imports it.
     #[test]
-    fn index_preloads_every_module_that_is_not_loaded_on_demand() {
+    fn index_preloads_every_import_of_a_preloaded_module() {
         let (_, _, index) = FILES[0];
-        let scripts = FILES.iter().filter(|(_, kind, _)| *kind == SCRIPT);
-        // The chart library is not a module, and is loaded on first use.
-        for (path, ..) in scripts.filter(|(path, ..)| *path != "/vendor/uplot.js") {
-            let name = format!("\"{}\"", &path[1..]);
+        let is_preloaded = |path: &str| index.contains(&format!("\"{}\"", &path[1..]));
+        for (path, ..) in FILES.iter().filter(|(_, kind, _)| *kind == SCRIPT) {
+            let import = format!("/{}\";", path.rsplit('/').next().unwrap());
+            let mut importers = FILES.iter().filter(|(_, _, text)| text.contains(&import));
+            let is_needed = importers.any(|(path, ..)| is_preloaded(path));
+            assert!(is_preloaded(path) || !is_needed, "{path}");
             let is_on_demand = include_str!("app.js").contains(&format!("onDemand(\".{path}\""));
-            assert_ne!(index.contains(&name), is_on_demand, "{name}");
+            assert!(!is_preloaded(path) || !is_on_demand, "{path}");
         }
     }
 }

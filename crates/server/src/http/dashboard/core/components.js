@@ -27,11 +27,11 @@ export const Badge = ({ status }) => html`<span class="badge" data-status=${stat
 /** A row of large numbers. Each total is `[name, value, isAlarming]`; other entries are skipped. */
 export const Totals = ({ totals }) => html`<dl class="sums">${totals.filter(Boolean).map(([name, value, isAlarming]) => html`<div><dt>${name}</dt><dd class=${isAlarming ? "hot" : ""}>${value}</dd></div>`)}</dl>`;
 
-/** Collapses controls that would fill a phone's first screen. The width is that of the style sheet. */
-export function CollapsedOnPhone({ summary, children }) {
-  const [isPhone] = useState(() => matchMedia("(max-width: 56rem)").matches);
-  return isPhone ? html`<details class="card collapsed"><summary>${summary}</summary>${children}</details>` : children;
-}
+/** The width is that of the style sheet. */
+export const useIsPhone = () => useState(() => matchMedia("(max-width: 56rem)").matches)[0];
+
+/** Collapses controls that would fill a phone's first screen. */
+export const CollapsedOnPhone = ({ summary, children }) => (useIsPhone() ? html`<details class="card collapsed"><summary>${summary}</summary>${children}</details>` : children);
 
 export const ErrorBanner = ({ error }) => error && html`<p class="bar" role="alert">${error.message}</p>`;
 

@@ -57,6 +57,14 @@ async function findByFrameworkId(value) {
   return tasks.length > 1 ? link("tasks", "", { value, stands: "live and archived" }) : tasks[0]?.uuid && link("task", tasks[0].uuid);
 }
 
+/** The uuids of up to ten tasks each that have this text as their uuid, short id, unique key, Celery id or Sidekiq jid. */
+export async function findByIdOrKey(text) {
+  const [, uuidPrefix = "", uuidSuffix] = text.match(SHORT_ID) ?? [];
+  const lists = [listTasks({ filter: { uniqueKey: text } }, 10), uuidPrefix.length >= 8 ? listTasks({ uuidPrefix, uuidSuffix }, 10) : {}, call("FindTasks", { ids: [text] }).catch(() => ({}))];
+  const found = (await Promise.all(lists)).flatMap(({ tasks = [] }) => tasks.map(one => one.task?.uuid ?? one.uuid));
+  return [...new Set(found.filter(Boolean))];
+}
+
 /** Everything whose name contains the text, and tasks with this short id. */
 async function findByName(text, others) {
   const found = call("ListRuns", { search: text, pageSize: 10 }).catch(() => ({}));
@@ -85,9 +93,11 @@ async function resolve(text, others) {
   if (!found.length && !isKey && (await call("GetRun", { run: text }).catch(() => ({}))).isKnown) options.push([text, link("run", text), "run"]);
   if (options.length > 1) return { message: choices(matches.length ? "Several matches:" : "Several names match:", options) };
   if (options.length || isUuid) return { page: options[0]?.[1] ?? link("task", text) };
+  const { page } = await findByFilter({ search: text });
+  if (page) return { page };
   const search = field => link("tasks", "", { [field]: text, stands: "live and archived" });
-  const summary = `No name, task id or unique key matches, and a one-second search found no such argument or metadata value. ${notes.map(sentence).join(" ")}`;
-  return { message: choices(summary, [["Search all arguments", search("args")], ["Search payloads", search("payload")]]) };
+  const summary = `No name, task id or unique key matches, and a one-second search found no such argument, error or metadata value. ${notes.map(sentence).join(" ")}`;
+  return { message: choices(summary, [["Search all tasks", search("search")], ["Search payloads", search("payload")]]) };
 }
 
 /** The `/` key focuses this field. */
@@ -129,7 +139,7 @@ export function Search() {
     if (page) open(page);
   };
   return html`<form class="find" role="search" onSubmit=${go}>
-    <input ref=${field} type="search" list="known" aria-label="Search for a queue, function, schedule, limit, worker or run by name, or for a task by id, unique key, argument or metadata" placeholder="Search (press /)" onFocus=${() => { others.current = listedNames(); }} onInput=${type} />
+    <input ref=${field} type="search" list="known" aria-label="Search for a queue, function, schedule, limit, worker or run by name, or for a task by id, unique key, argument, error or metadata" placeholder="Search (press /)" onFocus=${() => { others.current = listedNames(); }} onInput=${type} />
     <datalist id="known">${shown.map(([name, kind]) => html`<option key=${kind + name} value=${name}>${kind}</option>`)}</datalist>
     <span role="status">${why}</span></form>`;
 }

@@ -1,8 +1,7 @@
 // The page of one queue: its states, history, settings and groups.
-import { useState } from "../vendor/preact-htm.js";
 import { SLOW_POLL_MS, call, usePolled } from "../core/api.js";
-import { ActionButton, ErrorBanner, Table, Totals, link, onEnter } from "../core/components.js";
-import { count, countOrDash, failed, micros, number, shortTime, size, timestamp } from "../core/format.js";
+import { ErrorBanner, Table, Totals, link } from "../core/components.js";
+import { count, countOrDash, failed, micros, number, shortTime, timestamp } from "../core/format.js";
 import { html } from "../core/html.js";
 import { SimilarNames } from "../core/suggest.js";
 import { History } from "../charts/chart.js";
@@ -17,56 +16,7 @@ import { PausedFunctions } from "./function-pauses.js";
 import { QueueFunctions } from "./functions.js";
 import { Groups } from "./groups.js";
 import { oldestAge } from "./queues.js";
-
-const LIMITS = [
-  // The field, its label, the text shown when it is unset, and the statistic that it limits.
-  ["maxInFlight", "Concurrency limit (running tasks)", "unlimited", "inFlight"],
-  ["rateLimit.amount", "Rate limit (tasks per period)", "unlimited"],
-  ["rateLimit.per", "Rate limit period (seconds)", "1"],
-  ["maxClaimsPerS", "Average claims per second (allows bursts)", "not set", "claimsUsed"],
-  ["maxWaiting", "Maximum waiting tasks", "unlimited", "waiting"],
-  ["maxInFlightPerGroup", "Concurrency limit per group", "unlimited"],
-  ["maxWaitingPerGroup", "Maximum waiting per group", "unlimited"],
-  ["maxBytes", "Maximum size (bytes)", "unlimited", "liveBytes"],
-  ["deadRetention", "Dead task retention (seconds)", "indefinite"],
-  ["retention", "Archive retention (seconds)", "server default"],
-  ["payloadRetention", "Payload retention (seconds; -1 for off)", "server default"],
-  ["acceptableWait", "Acceptable wait before a notification (seconds; -1 for off)", "server default"],
-  ["defaultTimeout", "Task timeout: a lease, not a time limit (seconds)", "server default"],
-  ["defaultClaimTimeout", "Lease duration (seconds)", "server default"],
-  ["defaultMaxAttempts", "Maximum attempts", "set per task"],
-  ["defaultRetryBackoff.initial", "Initial retry delay (seconds)", "set per task"],
-  ["defaultRetryBackoff.factorPercent", "Backoff factor (%)", "200"],
-  ["defaultRetryBackoff.cap", "Maximum retry delay (seconds)", "not set"],
-  ["defaultRetryBackoff.jitterPercent", "Jitter (%)", "0"],
-];
-
-// The server stores this for a backoff without a cap.
-const NO_CAP = 365 * 86400;
-
-// For each setting with several parts: the part that enables it, its description, and the defaults of the others.
-const COMPOUND = {
-  defaultRetryBackoff: ["initial", "an initial delay"],
-  rateLimit: ["amount", "a rate limit", { per: 1 }],
-};
-
-function Limit({ queue, name, label, none, settings, stats, used, done, disabled }) {
-  const [typed, setTyped] = useState({ text: "" });
-  const [field, part] = name.split(".");
-  const limit = number(part ? settings[field]?.[part] : settings[field]);
-  const [main, required = "groups", defaults] = COMPOUND[field] ?? [];
-  const others = (part !== main || number(typed.text)) && { ...defaults, ...settings[field] };
-  const set = () => call("SetQueue", { queue, [field]: part ? { ...others, [part]: typed.text } : typed.text });
-  // The browser reports an empty value for input that is not a number.
-  const type = ({ target }) => setTyped({ text: target.value, isNumber: target.value !== "" && target.validity.valid, why: target.validationMessage });
-  const format = name === "maxBytes" ? size : count;
-  const isIdle = name.endsWith("PerGroup") ? !settings.groupBy : part && part !== main && !settings[field];
-  return html`<tr><td>${label}</td>
-    <td class="n">${limit < 0 ? "off" : limit && !(part === "cap" && limit === NO_CAP) ? format(limit) : none}${isIdle && ` (requires ${required})`}</td>
-    <td>${limit > 0 && used && html`<progress max=${limit} value=${number(stats[used])} aria-label=${`${label}: usage`}></progress> ${format(stats[used])}`}</td>
-    <td><input type="number" min=${["payloadRetention", "acceptableWait"].includes(name) ? -1 : 0} aria-label=${`New value: ${label}`} value=${typed.text} onInput=${type} onKeyDown=${onEnter} disabled=${disabled || isIdle} />
-      ${" "}<${ActionButton} run=${set} done=${() => { setTyped({ text: "" }); done(); }} disabled=${disabled || !typed.isNumber}>Save</${ActionButton}> <span class="hot" role="status">${typed.why}</span></td></tr>`;
-}
+import { SettingsForm } from "./settings-form.js";
 
 /** The number of dead tasks in a state. They do not count as waiting. */
 const dead = (state, live, inFlight, delayed) => (state === "dead" ? number(live) - number(inFlight) - number(delayed) : 0);
@@ -142,15 +92,12 @@ export function Queue({ name, may }) {
     <${QueueIncidents} queue=${name} isLate=${Boolean(summary.data?.late)} may=${may} />${summary.data && html`<${QueueTotals} summary=${summary.data} />`}
     <div class="row"><${Pause} isPaused=${settings.paused} isEndless=${true} set=${pause} ask=${confirmResume(name, () => stats.waiting)} done=${about.again} disabled=${isReadOnly} />
       <${SubmitTask} queue=${name} may=${may} /><a href=${link("tasks", "", { queue: name })}>Tasks</a><a href=${link("dead", "", { queue: name })}>Dead tasks</a><a href=${link("workers", "", { queue: name })}>Workers</a></div>
+    ${about.data && html`<${SettingsForm} queue=${name} about=${about.data} done=${about.again} disabled=${isReadOnly} />`}
     ${!isUnknown && html`<div class="card"><${History} queue=${name} /></div>`}
     <${QueueWorkers} queue=${name} />
     ${summary.data && html`<${summary.data.hasCustomStates ? States : Activity} queue=${name} summary=${summary.data} lines=${lines.data?.lines} />`}
     <${QueueFunctions} queue=${name} />
     ${totalBytes(stats.storedBytes) > 0 && html`<h3>Storage</h3><${Storage} queues=${[stats]} />`}
     ${hasLimits && html`<h3>Named limits</h3><${LimitTable} found=${limits.data} of=${limits.of} may=${may} again=${limits.again} queue=${name} />`}
-    <h3>Limits and defaults</h3>
-    <${Table} label="Limits" titles=${["Setting", "#Current value", "Usage", "New value (0 to unset)"]}>${LIMITS.map(([field, label, none, used]) => html`
-      <${Limit} key=${field} queue=${name} name=${field} label=${label} none=${none} settings=${settings} stats=${stats} used=${used} done=${about.again} disabled=${isReadOnly} />`)}</${Table}>
-    ${about.data?.retries && html`<p class="soft">Retries, unless a task has its own policy: ${about.data.retries}.</p>`}
-    ${about.data && html`<${Groups} queue=${name} settings=${settings} groups=${(settings.groupBy && about.data.groups) || []} hasMore=${about.data.hasMoreGroups} done=${about.again} disabled=${isReadOnly} />`}`;
+    ${settings.groupBy && html`<${Groups} queue=${name} settings=${settings} groups=${about.data.groups ?? []} hasMore=${about.data.hasMoreGroups} done=${about.again} disabled=${isReadOnly} />`}`;
 }

@@ -1,13 +1,20 @@
 // The task filter: its form, its URL parameters, and the list request for them.
-import { link } from "../core/components.js";
+import { link, useIsPhone } from "../core/components.js";
 import { fromFieldValue, isUtc, isoTimestamp, toFieldValue } from "../core/format.js";
 import { html } from "../core/html.js";
 import { AutocompleteField } from "../core/suggest.js";
-import { FINISHED, LIVE, statusTitle } from "./status.js";
+import { LIVE } from "./status.js";
 
 /** The choices besides a single status, each with its label and filter. */
-const GROUPS = new Map([["", ["Live", {}]], ["archived", ["Finished", { isArchived: true }]], ["live and archived", ["All", { orArchived: true }]]]);
+export const GROUPS = new Map([
+  ["", ["Live", {}]],
+  ["not dead", ["Live, except dead", { statuses: LIVE.filter(status => status !== "dead") }]],
+  ["archived", ["Finished", { isArchived: true }]],
+  ["live and archived", ["All", { orArchived: true }]],
+]);
 const ORDERS = [["", "Newest first"], ["oldest first", "Oldest first"], ["due", "Due first"]];
+/** The URL parameters of the fields under "More filters". */
+const MORE_FILTERS = ["state", "function", "args", "uniqueKey", "worker", "error", "payload", "run", "key", "value", "cause", "from", "before"];
 /** Stands for the empty cause, because an empty field matches all tasks. */
 export const NO_ERROR = "(no error)";
 
@@ -21,13 +28,16 @@ export function metadataQuery(text) {
 }
 
 /** Converts the URL's query to a list request. A metadata value without a key matches any key. */
-export function listOf({ queue, state, worker, run, uniqueKey, stands = "", function: handler, key, value = "", error, args, payload, cause, from, before }) {
+export function listOf({ search = "", queue, state, worker, run, uniqueKey, stands = "", function: handler, key, value = "", error, args, payload, cause, from, before }) {
   const flags = GROUPS.get(stands)?.[1] ?? { statuses: [stands] };
   const metadata = { ...(key && { [key]: value }), ...(handler && { function: handler }) };
   const times = { ...(from && { updatedFrom: fromFieldValue(from) }), ...(before && { updatedBefore: fromFieldValue(before) }) };
   const filter = { queue, currentState: state, worker, run, uniqueKey, metadata, ...flags, ...times };
-  return { filter, arguments: args ? conditions(args) : undefined, errorPart: error || undefined, payloadPart: payload || undefined, cause: cause === NO_ERROR ? "" : cause || undefined, metadataValue: (!key && value) || undefined };
+  return { filter, search: search.trim() ? conditions(search) : undefined, arguments: args ? conditions(args) : undefined, errorPart: error || undefined, payloadPart: payload || undefined, cause: cause === NO_ERROR ? "" : cause || undefined, metadataValue: (!key && value) || undefined };
 }
+
+/** Whether the query selects tasks by more than their queue and status. */
+export const isNarrowed = query => Boolean(query.search?.trim()) || MORE_FILTERS.some(name => query[name]);
 
 /** The value that a form field shows for a URL parameter. */
 const shown = (name, text = "") => (["from", "before"].includes(name) ? toFieldValue(fromFieldValue(text)).replace("–", "") : text.replace(/[\r\n]/g, ""));
@@ -44,14 +54,17 @@ function addressOf(form, query) {
 export function Filter({ query, tasks, onTyped }) {
   const some = (name, label) => html`<${AutocompleteField} key=${name} name=${name} label=${label} value=${query[name] ?? ""} tasks=${tasks} />`;
   const field = (name, label, more) => html`<label key=${name + isUtc()}>${label}<input name=${name} autocapitalize="none" spellcheck=${false} defaultValue=${shown(name, query[name])} ...${more} /></label>`;
-  const select = (name, label, options) => html`<label>${label}<select name=${name}>${options.map(([value, text]) => html`<option value=${value} selected=${value === (query[name] ?? "")}>${text}</option>`)}</select></label>`;
-  // The URL may have a synonym, which the server resolves. A search by unique key includes finished tasks.
-  const statuses = [...new Set([...GROUPS.keys(), ...LIVE, ...FINISHED, query.stands ?? ""])].map(name => [name, !name && query.uniqueKey ? "Any" : GROUPS.get(name)?.[0] ?? statusTitle(name)]);
+  const isPhone = useIsPhone();
   const hasStates = query.state || tasks.some(listed => listed.hasCustomState);
-  const hasMore = ["run", "key", "value", "cause", "from", "before"].some(name => query[name]);
+  const used = [...MORE_FILTERS, "order"].filter(name => query[name]).length;
   const show = event => { event.preventDefault(); onTyped(false); location.hash = addressOf(event.target, query); };
-  return html`<form class="row card filters" onSubmit=${show} onInput=${() => onTyped(true)}>${some("queue", "Queue")}${hasStates && some("state", "State")}${some("function", "Function")}${field("args", "Arguments", { placeholder: "order=4711" })}${field("uniqueKey", "Unique key")}${some("worker", "Worker")}${field("error", "Error", { placeholder: "Contains…" })}${field("payload", "Payload", { placeholder: "Contains…" })}
-    ${select("stands", "Status", statuses)}${select("order", "Sort by", ORDERS)}
-    <details open=${hasMore}><summary>More filters</summary><div class="row">${some("run", "Run")}${some("key", "Metadata key")}${some("value", "Metadata value")}${field("cause", "Cause", { placeholder: "Or a pasted error" })}${field("from", "Updated from", { type: "datetime-local" })}${field("before", "Updated before", { type: "datetime-local" })}</div></details>
-    <button class="primary">Apply filters</button></form>`;
+  return html`<form class="row card filters" role="search" aria-label="Tasks" onSubmit=${show} onInput=${() => onTyped(true)}>
+    ${field("search", "Search tasks", { type: "search", placeholder: "Id, unique key, function, argument or error" })}${some("queue", "Queue")}
+    <input type="hidden" name="stands" value=${query.stands ?? ""} /><button class="primary">Search</button>
+    <details open=${used > 0 && !isPhone}><summary>More filters${used > 0 && ` (${used} in use)`}</summary><div class="row">
+      ${some("function", "Function")}${field("args", "Arguments", { placeholder: "order=4711" })}${field("uniqueKey", "Unique key")}${field("error", "Error", { placeholder: "Contains…" })}${field("payload", "Payload", { placeholder: "Contains…" })}
+      ${some("worker", "Worker")}${hasStates && some("state", "State")}${some("run", "Run")}${some("key", "Metadata key")}${some("value", "Metadata value")}${field("cause", "Cause", { placeholder: "Or a pasted error" })}
+      ${field("from", "Updated from", { type: "datetime-local" })}${field("before", "Updated before", { type: "datetime-local" })}
+      <label>Sort by<select name="order">${ORDERS.map(([value, text]) => html`<option value=${value} selected=${value === (query.order ?? "")}>${text}</option>`)}</select></label>
+      <button>Apply filters</button></div></details></form>`;
 }

@@ -5,11 +5,13 @@ import { ActionButton, Badge, CollapsedOnPhone, ErrorBanner, Table, TaskLink, li
 import { ago, count, exactDuration, excerpt, ms, sentence, timestamp } from "../core/format.js";
 import { html } from "../core/html.js";
 import { usePages } from "../core/navigation.js";
+import { findByIdOrKey } from "../core/search.js";
 import { argumentsOf } from "./arguments.js";
-import { REQUEUES, confirmBulk, confirmRequeue, describeFilter } from "./bulk.js";
+import { REQUEUES, confirmBulk, confirmRequeue } from "./bulk.js";
 import { Filter, listOf, metadataQuery } from "./filter.js";
 import { SubmitTask } from "./forms.js";
 import { FINISHED } from "./status.js";
+import { StatusTabs } from "./status-tabs.js";
 import { Move, Reschedule } from "./updates.js";
 
 const [MAX_EXCERPT, MAX_LABELS] = [60, 3];
@@ -38,10 +40,18 @@ function MetadataMatches({ query: { args, ...others } }) {
   return data?.tasks && html`<p><a href=${link("tasks", "", query)}>Show the tasks that have ${args} as metadata</a></p>`;
 }
 
+/** A list is a scan of one status. The indexes also find an id or a key in another status, or among millions of tasks. */
+function UnlistedMatches({ text, tasks }) {
+  const { data = [] } = usePolled(() => findByIdOrKey(text), [text], SLOW_POLL_MS);
+  const unlisted = data.filter(uuid => !tasks.some(({ task }) => task.uuid === uuid));
+  return unlisted.length > 0 && html`<p>Other tasks with this id or unique key: ${unlisted.map((uuid, at) => html`${at > 0 && ", "}<${TaskLink} uuid=${uuid} />`)}</p>`;
+}
+
 export function Tasks({ query, may }) {
   const [page, pages] = usePages();
   const [chosen, setChosen] = useState(new Set());
   const [priority, setPriority] = useState("");
+  const [revision, setRevision] = useState(0);
   // Applying the filters recreates the form, so that it matches the listed tasks again after the browser's Back button.
   const [{ isTyped, turn }, setTyped] = useState({ turn: 0 });
   const asked = listOf(query);
@@ -51,17 +61,19 @@ export function Tasks({ query, may }) {
   // Sorting by due time also filters the list.
   const due = query.order === "due" && { statuses: ["scheduled", "retrying"].filter(status => asked.filter.statuses?.includes(status) ?? true) };
   const target = chosen.size ? { filter: { uuids: [...chosen], ...(query.queue && { queue: query.queue }) } } : { ...asked, filter: { ...asked.filter, ...due } };
-  const again = () => { setChosen(new Set()); list.again(); };
+  const again = () => { setChosen(new Set()); setRevision(before => before + 1); list.again(); };
   const choose = uuid => setChosen(before => { const after = new Set(before); return after.delete(uuid) ? after : after.add(uuid); });
   const ask = (what, method, how) => confirmBulk(target, what, "", method, how);
   // Edited filters have no effect until they are applied, so a bulk operation would affect other tasks than the form suggests.
   const hasUnappliedFilters = isTyped && !chosen.size;
+  const total = !page && !list.data?.nextPageToken && tasks.length > 1 ? `${count(tasks.length)} ` : "";
   const hasFinished = query.stands?.includes("archived") || FINISHED.includes(query.stands);
   const isReadOnly = !may("operate") || hasFinished || hasUnappliedFilters || target.filter.statuses?.length === 0;
   return html`<div class="title"><h2>Tasks</h2><${SubmitTask} queue=${query.queue} may=${may} /></div>
-    <${CollapsedOnPhone} summary=${`Filters: ${describeFilter(asked)}`}><${Filter} key=${turn} query=${query} tasks=${tasks} onTyped=${isTyped => setTyped(before => ({ isTyped, turn: before.turn + !isTyped }))} /></${CollapsedOnPhone}>
+    <${Filter} key=${turn} query=${query} tasks=${tasks} onTyped=${isTyped => setTyped(before => ({ isTyped, turn: before.turn + !isTyped }))} />
+    <${StatusTabs} query=${query} revision=${revision} />
     <${ErrorBanner} error=${list.error} />
-    <${CollapsedOnPhone} summary=${`Actions for ${chosen.size ? `${chosen.size} selected` : "all matching tasks"}`}><div class="row"><span class="soft">${chosen.size ? `${chosen.size} selected` : hasUnappliedFilters ? "Apply the filters first" : "All matching"}:</span>
+    <${CollapsedOnPhone} summary=${`Actions for ${chosen.size ? `${chosen.size} selected` : `all ${total}matching tasks`}`}><div class="row"><span class="soft">${chosen.size ? `${chosen.size} selected` : hasUnappliedFilters ? "Apply the filters first" : `All ${total}matching`}:</span>
       <${ActionButton} kind="danger" disabled=${isReadOnly} ask=${ask("Cancel", "CancelTasks")} done=${again}>Cancel tasks</${ActionButton}>
       ${REQUEUES.map(how => [how.label, confirmRequeue(target, how)]).map(([label, confirm]) => html`<${ActionButton} disabled=${isReadOnly || !confirm} ask=${confirm} done=${again}>${label}</${ActionButton}>`)}
       ${[Reschedule, Move].map(Update => html`<${Update} list=${target} disabled=${isReadOnly} done=${again} />`)}
@@ -69,10 +81,11 @@ export function Tasks({ query, may }) {
       <${ActionButton} disabled=${isReadOnly || priority === ""} ask=${ask(`Set the priority to ${priority} for`, "UpdateTasks", { priority })} done=${again}>Set priority</${ActionButton}>
       ${query.stands === "live and archived" && may("operate") && html`<a href=${link("tasks", "", { ...query, stands: "" })}>Show only live tasks to change them</a>`}</div></${CollapsedOnPhone}>
     ${query.args?.trim() && !query.key && !query.value && html`<${MetadataMatches} query=${query} />`}
+    ${asked.search && list.data && html`<${UnlistedMatches} text=${query.search.trim()} tasks=${tasks} />`}
     ${list.data?.notes?.map(note => html`<p class="warning" role="note">${sentence(note)}</p>`)}
     <${Table} label="Tasks" of=${list.of} titles=${["", "Task and key", "Queue", "Function and metadata", "Status and worker", "#Priority", "#Attempts", "#Run time", "Submitted", "Arguments and last error"]}>
       ${tasks.map(listed => html`<${Row} key=${listed.task.uuid} listed=${listed} isChosen=${chosen.has(listed.task.uuid)} choose=${() => choose(listed.task.uuid)} />`)}</${Table}>
-    ${list.data && !tasks.length && html`<p class="soft">${list.data.nextPageToken ? "No matches among the tasks searched so far." : "No matching tasks. Names must match exactly and are case-sensitive."}
+    ${list.data && !tasks.length && html`<p class="soft">${list.data.nextPageToken ? "No matches among the tasks searched so far." : `No matching tasks.${query.search ? "" : " Names must match exactly and are case-sensitive."}`}
       ${!query.stands && !query.uniqueKey && query.order !== "due" && html` <a href=${link("tasks", "", { ...query, stands: "live and archived" })}>Include finished tasks</a>`}</p>`}
     ${pages(list.data?.nextPageToken)}`;
 }

@@ -1,0 +1,76 @@
+"""The form with a queue's settings."""
+
+from accessibility import violations
+from dashboard_support import call, open_settings
+from playwright.sync_api import expect
+from test_dashboard_limits import set_limit
+from test_dashboard_phone import PHONE, assert_fits_a_phone
+
+
+def settings(server):
+    return call(server, "GetQueue", {"queue": "mail"})["settings"]
+
+
+def save(form, values):
+    """Fills in these fields, and returns the request that saves them."""
+    for label, text in values.items():
+        form.get_by_label(label).fill(text)
+    with form.page.expect_response("**/SetQueue") as response:
+        form.get_by_role("button", name="Save changes").click()
+    return response.value.request.post_data_json
+
+
+def test_save_sends_only_changes_and_keeps_those_of_others(start, open_page):
+    server = start()
+    call(server, "SetQueue", {"queue": "mail", "maxInFlight": 7, "maxWaiting": 50, "defaultRetryBackoff": {"initial": 5}})
+    page = open_page(server, "queue/mail")
+    expect(page.locator("summary").filter(has_text="Settings")).to_contain_text("Maximum waiting tasks: 50")
+    form = open_settings(page)
+    form.get_by_label("Maximum attempts").fill("3")
+    # A refresh updates the other fields, and keeps the typed text.
+    call(server, "SetQueue", {"queue": "mail", "maxInFlight": 8})
+    expect(form.get_by_label("Concurrency limit (running tasks)")).to_have_value("8")
+    assert violations(page) == []
+
+    page.get_by_role("button", name="Pause refresh").click()
+    call(server, "SetQueue", {"queue": "mail", "maxInFlight": 9, "defaultRetryBackoff": {"initial": 6}})
+    sent = save(form, {"Maximum waiting tasks": "", "Jitter": "10"})
+    assert set(sent) == {"queue", "defaultMaxAttempts", "maxWaiting", "defaultRetryBackoff"}
+    expect(form.get_by_role("status")).to_have_text("Saved: Maximum attempts, Jitter (%), Maximum waiting tasks.")
+    now = settings(server)
+    assert (now["maxInFlight"], now["defaultMaxAttempts"], "maxWaiting" in now) == ("9", "3", False)
+    assert (now["defaultRetryBackoff"]["initial"], now["defaultRetryBackoff"]["jitterPercent"]) == ("6", "10")
+
+    form.get_by_label("Maximum attempts").fill("4")
+    form.get_by_role("button", name="Discard changes").click()
+    form.get_by_label("Maximum attempts").press("Enter")
+    expect(form.get_by_role("status")).to_have_text("Nothing has changed.")
+
+
+def test_rate_limit_and_retry_backoff_are_configurable(start, open_page):
+    server = start()
+    set_limit(server, name="any", queues=["else"])
+    page = open_page(server, "queue/mail", **PHONE)
+    form = open_settings(page)
+    save(form, {"Rate limit (tasks per period)": "70", "Rate limit period": "90"})
+    assert settings(server)["rateLimit"] == {"amount": "70", "per": "90"}
+    assert_fits_a_phone(page)
+
+    expect(form).to_contain_text("25 attempts over about 12 h")
+    # The server would drop a maximum without an initial delay.
+    form.get_by_label("Maximum retry delay").fill("60")
+    form.get_by_role("button", name="Save changes").click()
+    expect(form.get_by_label("Initial retry delay")).to_be_focused()
+    save(form, {"Initial retry delay": "10"})
+    expect(form).to_contain_text("25 attempts over about 22 min")
+    # Unsetting one part keeps the others.
+    save(form, {"Maximum retry delay": ""})
+    expect(form).to_contain_text("25 attempts over about 15 h")
+
+    # A rejected save changes nothing, and keeps the input.
+    save(form, {"Backoff factor": "50", "Maximum attempts": "3"})
+    expect(form.get_by_role("alert")).to_contain_text("must be from 100 to 10000, got 50")
+    expect(form.get_by_label("Maximum attempts")).to_have_value("3")
+    assert "defaultMaxAttempts" not in settings(server)
+    save(form, {"Initial retry delay": "", "Backoff factor": "", "Rate limit (tasks per period)": ""})
+    assert settings(server) == {"queue": "mail", "defaultMaxAttempts": "3"}
