@@ -35,8 +35,8 @@ def test_status_counts_follow_the_queue_and_bulk_operations(start, open_page):
     statuses = page.get_by_role("group", name="Status").get_by_role("link")
     expect(statuses).to_contain_text(["Live 4", "Waiting 3", "Retrying 0", "Dead 1", "Finished 1", "Completed 1"])
     page.get_by_label("Queue", exact=True).fill("mail")
-    page.keyboard.press("Enter")
-    statuses.filter(has_text="Waiting 2").click()
+    # Selecting a status also applies what was typed.
+    statuses.filter(has_text="Waiting 3").click()
     expect(page.locator(".badge")).to_have_text(["waiting"] * 2)
     expect(page.get_by_text("All 2 matching")).to_be_visible()
     page.get_by_role("button", name="Cancel tasks").click()
@@ -52,6 +52,10 @@ def test_each_count_of_a_cause_lists_only_its_own_tasks(start, open_page):
         page = open_page(server, "dead")
         page.locator(f'[data-title="{status}"] a').click()
         expect(page.locator(".badge")).to_have_text([status.lower()])
+    # On a cause's own page, its name lists all of them.
+    page = open_page(server, "dead?cause=no+route")
+    page.get_by_role("link", name="no route").click()
+    expect(page.locator(".badge")).to_have_text(["retrying", "dead"])
 
 
 def test_one_field_finds_ids_keys_arguments_and_errors_for_bulk_operations(start, open_page):
@@ -70,6 +74,7 @@ def test_one_field_finds_ids_keys_arguments_and_errors_for_bulk_operations(start
     for text, uuid in [(short, dead), ("confirm-9", ordered), ("No Route", dead), ("4711 token=s3cr3t", ordered)]:
         search(text)
         expect(page.locator("tbody a")).to_have_attribute("href", f"#/task/{uuid}")
+        expect(page.get_by_label("Search tasks")).to_be_focused()
     # The counts of the whole queue would contradict the results.
     expect(page.get_by_role("group", name="Status").get_by_role("link", name="Live")).to_have_text("Live")
     page.get_by_role("button", name="Cancel tasks").click()
@@ -78,6 +83,8 @@ def test_one_field_finds_ids_keys_arguments_and_errors_for_bulk_operations(start
     expect(page.get_by_text("1 canceled")).to_be_visible()
     assert call(server, "GetOverview")["waiting"] == "3"
 
+    search(" ".join(f"field{number}=1" for number in range(20)))
+    expect(page.get_by_text("No matching tasks")).to_be_visible()
     search("confirm-9")
     other = page.get_by_text("Other tasks with this id or unique key").get_by_role("link")
     expect(other).to_have_attribute("href", f"#/task/{ordered}")

@@ -27,6 +27,8 @@ def test_save_sends_only_changes_and_keeps_those_of_others(start, open_page):
     expect(page.locator("summary").filter(has_text="Settings")).to_contain_text("Maximum waiting tasks: 50")
     form = open_settings(page)
     form.get_by_label("Maximum attempts").fill("3")
+    for text in ["6", "7"]:
+        form.get_by_label("Concurrency limit (running tasks)").fill(text)
     # A refresh updates the other fields, and keeps the typed text.
     call(server, "SetQueue", {"queue": "mail", "maxInFlight": 8})
     expect(form.get_by_label("Concurrency limit (running tasks)")).to_have_value("8")
@@ -36,7 +38,7 @@ def test_save_sends_only_changes_and_keeps_those_of_others(start, open_page):
     call(server, "SetQueue", {"queue": "mail", "maxInFlight": 9, "defaultRetryBackoff": {"initial": 6}})
     sent = save(form, {"Maximum waiting tasks": "", "Jitter": "10"})
     assert set(sent) == {"queue", "defaultMaxAttempts", "maxWaiting", "defaultRetryBackoff"}
-    expect(form.get_by_role("status")).to_have_text("Saved: Maximum attempts, Jitter (%), Maximum waiting tasks.")
+    expect(form.get_by_role("status")).to_have_text("Saved: Maximum attempts, Jitter (%), Maximum waiting tasks (unset).")
     now = settings(server)
     assert (now["maxInFlight"], now["defaultMaxAttempts"], "maxWaiting" in now) == ("9", "3", False)
     assert (now["defaultRetryBackoff"]["initial"], now["defaultRetryBackoff"]["jitterPercent"]) == ("6", "10")
@@ -45,6 +47,22 @@ def test_save_sends_only_changes_and_keeps_those_of_others(start, open_page):
     form.get_by_role("button", name="Discard changes").click()
     form.get_by_label("Maximum attempts").press("Enter")
     expect(form.get_by_role("status")).to_have_text("Nothing has changed.")
+
+
+def test_save_has_no_silent_effect_on_other_settings(start, open_page):
+    server = start()
+    set_limit(server, name="any", queues=["else"])
+    call(server, "SetQueue", {"queue": "mail", "maxClaimsPerS": 5, "groupBy": "org", "fair": True})
+    form = open_settings(open_page(server, "queue/mail"))
+    for amount in ["10", "5", ""]:
+        save(form, {"Rate limit (tasks per period)": amount})
+        expect(form.get_by_role("status")).to_contain_text("Saved: Rate limit")
+        assert settings(server)["maxClaimsPerS"] == "5"
+    save(form, {"Group by metadata key": ""})
+    expect(form.get_by_role("status")).to_have_text("Saved: Group by metadata key (unset), Fair scheduling (unset).")
+    form.get_by_label("Concurrency limit per group").fill("2")
+    form.get_by_role("button", name="Save changes").click()
+    expect(form.get_by_label("Group by metadata key")).to_be_focused()
 
 
 def test_rate_limit_and_retry_backoff_are_configurable(start, open_page):

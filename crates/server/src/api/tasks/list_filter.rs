@@ -80,10 +80,9 @@ impl ListFilter {
         let error = request.cause.as_deref().filter(|_| !is_known_cause);
         let arguments = request.arguments.iter();
         let arguments = arguments.map(|term| ArgumentCondition::parse(term));
-        let search = request.search.iter().map(|term| SearchTerm::parse(term));
         Ok(Self {
             arguments: arguments.collect::<CheckResult<_>>()?,
-            search: search.collect::<CheckResult<_>>()?,
+            search: SearchTerm::parse_all(&request.search)?,
             pasted_error: error
                 .map(error_causes::extract_cause)
                 .filter(|masked| !masked.is_empty()),

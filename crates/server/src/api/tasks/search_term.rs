@@ -5,6 +5,7 @@ use uuid::Uuid;
 
 use super::arguments::ArgumentCondition;
 use crate::api::convert::validate::{self, CheckResult, invalid};
+use crate::api::wire::entry_counts::MAX_SEARCH_TERMS;
 use crate::queue::TaskRow;
 
 /// A shorter text, such as an order number, would match uuids by chance.
@@ -21,8 +22,17 @@ pub struct SearchTerm {
 }
 
 impl SearchTerm {
+    pub fn parse_all(terms: &[String]) -> CheckResult<Vec<Self>> {
+        if terms.len() > MAX_SEARCH_TERMS {
+            let count = terms.len();
+            let limit = format!("at most {MAX_SEARCH_TERMS} entries, got {count}");
+            return invalid("search", limit);
+        }
+        terms.iter().map(|term| Self::parse(term)).collect()
+    }
+
     /// Rejects an empty term, so that an unset variable doesn't select all tasks.
-    pub fn parse(term: &str) -> CheckResult<Self> {
+    fn parse(term: &str) -> CheckResult<Self> {
         validate::message("search", term)?;
         let text = term.trim().to_lowercase();
         if text.is_empty() {

@@ -15,3 +15,5 @@ pub const MAX_FURTHER_TASKS: usize = MAX_BATCH_TASKS - 1;
 pub const MAX_QUEUES: usize = 100;
 /// The maximum number of entries in a task's metadata.
 pub const MAX_METADATA_ENTRIES: usize = 64;
+/// The maximum number of terms in a search.
+pub const MAX_SEARCH_TERMS: usize = 16;

@@ -19,7 +19,7 @@ use super::json::DESCRIPTOR_POOL;
 use super::status::{InvalidField, WHOLE_REQUEST};
 use crate::api::wire::entry_counts::{
     MAX_BATCH_TASKS, MAX_COSTS, MAX_DEPENDENCIES, MAX_FURTHER_TASKS, MAX_KEYS,
-    MAX_METADATA_ENTRIES, MAX_QUEUES,
+    MAX_METADATA_ENTRIES, MAX_QUEUES, MAX_SEARCH_TERMS,
 };
 use crate::proto::SCALER_DESCRIPTORS;
 use crate::store::controls::MAX_WEIGHTS;
@@ -57,7 +57,7 @@ const ENTRY_LIMITS: [(&str, usize); 39] = [
     ("GetNextTaskRequest.queues", MAX_QUEUES),
     ("GetNextTaskRequest.queue_weights", MAX_QUEUES + 1),
     ("ListTasksRequest.arguments", MAX_ARGUMENTS),
-    ("ListTasksRequest.search", MAX_ARGUMENTS),
+    ("ListTasksRequest.search", MAX_SEARCH_TERMS),
     ("ListCausesRequest.arguments", MAX_ARGUMENTS),
     ("TaskFilter.metadata", MAX_METADATA_ENTRIES),
     ("TaskFilter.statuses", MAX_METADATA_ENTRIES),

@@ -37,11 +37,20 @@ function leave(place) {
   render(null, oldest.main);
 }
 
-/** Focuses the top of a new page, so that screen readers announce it. Submitting a form keeps the scroll position. */
+/** Returns the focus to the field in which the user pressed Enter. On a touch screen, the keyboard would then cover the results. */
+function refocus(main, name) {
+  if (!name || document.activeElement !== main || matchMedia("(pointer: coarse)").matches) return;
+  const field = main.querySelector(`input[name="${CSS.escape(name)}"]`);
+  field?.focus({ preventScroll: true });
+  if (field?.selectionStart != null) field.selectionStart = field.value.length;
+}
+
+/** Focuses the top of a new page, so that screen readers announce it. Submitting a form keeps the scroll position and the focus. */
 function begin({ main, page, name }, before) {
   const isSame = page === before.page && name === before.name && before.focused.closest("form");
   main.focus({ preventScroll: true });
   if (isSame) {
+    requestAnimationFrame(() => refocus(main, before.focused.name));
     // Until its rows load, the page would be too short for that position.
     main.style.minHeight = `${before.height}px`;
     live.addEventListener("answer", () => requestAnimationFrame(() => { main.style.minHeight = ""; }), { once: true });

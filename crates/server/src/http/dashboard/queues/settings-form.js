@@ -4,21 +4,23 @@ import { call } from "../core/api.js";
 import { count, number, size } from "../core/format.js";
 import { html } from "../core/html.js";
 
-// `unset` describes an empty field, and `usage` names the statistic that a limit restricts.
+const BACKOFF = "defaultRetryBackoff.initial";
+
+// `unset` describes an empty field, `usage` names the statistic that a limit restricts, and `requires` the field without which this one has no effect.
 const SECTIONS = {
   "Retries and leases": [
     { name: "defaultMaxAttempts", label: "Maximum attempts", unset: "set per task" },
-    { name: "defaultRetryBackoff.initial", label: "Initial retry delay (seconds)", unset: "set per task" },
-    { name: "defaultRetryBackoff.factorPercent", label: "Backoff factor (%)", unset: "200" },
-    { name: "defaultRetryBackoff.cap", label: "Maximum retry delay (seconds)", unset: "not set" },
-    { name: "defaultRetryBackoff.jitterPercent", label: "Jitter (%)", unset: "0" },
+    { name: BACKOFF, label: "Initial retry delay (seconds)", unset: "set per task" },
+    { name: "defaultRetryBackoff.factorPercent", label: "Backoff factor (%)", unset: "200", requires: BACKOFF },
+    { name: "defaultRetryBackoff.cap", label: "Maximum retry delay (seconds)", unset: "not set", requires: BACKOFF },
+    { name: "defaultRetryBackoff.jitterPercent", label: "Jitter (%)", unset: "0", requires: BACKOFF },
     { name: "defaultClaimTimeout", label: "Lease duration (seconds)", unset: "server default" },
     { name: "defaultTimeout", label: "Task timeout: a lease, not a time limit (seconds)", unset: "server default", help: "Workers extend leases while a handler runs. A time limit is an option of the worker or the function." },
   ],
   Limits: [
     { name: "maxInFlight", label: "Concurrency limit (running tasks)", unset: "unlimited", usage: "inFlight" },
     { name: "rateLimit.amount", label: "Rate limit (tasks per period)", unset: "unlimited" },
-    { name: "rateLimit.per", label: "Rate limit period (seconds)", unset: "1" },
+    { name: "rateLimit.per", label: "Rate limit period (seconds)", unset: "1", requires: "rateLimit.amount" },
     { name: "maxClaimsPerS", label: "Average claims per second (allows bursts)", unset: "not set", usage: "claimsUsed" },
     { name: "maxWaiting", label: "Maximum waiting tasks", unset: "unlimited", usage: "waiting" },
     { name: "maxBytes", label: "Maximum size (bytes)", unset: "unlimited", usage: "liveBytes", format: size },
@@ -31,13 +33,13 @@ const SECTIONS = {
   ],
   Groups: [
     { name: "groupBy", label: "Group by metadata key", unset: "none", type: "text" },
-    { name: "maxInFlightPerGroup", label: "Concurrency limit per group", unset: "unlimited" },
-    { name: "maxWaitingPerGroup", label: "Maximum waiting per group", unset: "unlimited" },
-    { name: "fair", label: "Fair scheduling", type: "checkbox", help: "The next task comes from the group with the fewest running tasks relative to its weight." },
+    { name: "maxInFlightPerGroup", label: "Concurrency limit per group", unset: "unlimited", requires: "groupBy" },
+    { name: "maxWaitingPerGroup", label: "Maximum waiting per group", unset: "unlimited", requires: "groupBy" },
+    { name: "fair", label: "Fair scheduling", type: "checkbox", requires: "groupBy", help: "The next task comes from the group with the fewest running tasks relative to its weight." },
   ],
   Ordering: [
     { name: "orderBy", label: "Process in order by metadata keys", unset: "none", type: "text", help: "Tasks with the same values are processed one at a time." },
-    { name: "deadStopsOrder", label: "Block on dead tasks", type: "checkbox", help: "A dead task blocks later ones with its values until it is requeued or purged." },
+    { name: "deadStopsOrder", label: "Block on dead tasks", type: "checkbox", requires: "orderBy", help: "A dead task blocks later ones with its values until it is requeued or purged." },
     { name: "dueOrder", label: "Order by due time", type: "checkbox", help: "Retries and scheduled tasks join the queue when they become due. Otherwise, they keep the position of their submit, except those of Celery and Sidekiq." },
   ],
 };
@@ -67,14 +69,12 @@ function requestOf(changes, settings) {
     else request[name] = type === "text" ? value.trim() : type ? value : value || 0;
   }
   for (const [setting, [main]] of Object.entries(COMPOUND)) if (request[setting] && !number(request[setting][main])) request[setting] = {};
+  // A new rate limit would otherwise reset this setting.
+  if (request.rateLimit && settings.maxClaimsPerS) request.maxClaimsPerS ??= settings.maxClaimsPerS;
   return request;
 }
 
-/** Whether another part of this field's setting has a new value, which the server would drop without this field. */
-function isRequired({ name }, changes) {
-  const [setting, part] = name.split(".");
-  return Boolean(part) && part === COMPOUND[setting][0] && changes.some(([other, value]) => other.name !== name && other.name.startsWith(`${setting}.`) && number(value));
-}
+const isRequired = ({ name }, changes) => changes.some(([other, value]) => other.requires === name && number(value));
 
 function Field({ field: { name, label, unset, type = "number", min = 0, usage, format = count, help }, value, before, stats, required, edit }) {
   const described = help && { "aria-describedby": `help-${name}` };
@@ -93,6 +93,12 @@ function describe(settings) {
   return set.map(([{ label }, value]) => (value === true ? label : `${label}: ${value}`)).join(" · ") || "Retries, limits, retention, groups and ordering use their defaults";
 }
 
+/** Names what the server has really changed: it also unsets the settings that required an unset one. */
+function describeSaved(before, after = {}) {
+  const changed = FIELDS.filter(field => stored(field, before) !== stored(field, after));
+  return changed.length ? `Saved: ${changed.map(field => `${field.label}${stored(field, after) ? "" : " (unset)"}`).join(", ")}.` : "Nothing has changed.";
+}
+
 /** `about` is the polled GetQueue response. Fields that the user has not edited keep following it. */
 export function SettingsForm({ queue, about, done, disabled }) {
   const [edits, setEdits] = useState({});
@@ -100,7 +106,11 @@ export function SettingsForm({ queue, about, done, disabled }) {
   // Until the next poll, the response to the save is the newer one.
   const { settings = {}, retries } = outcome.about === about ? outcome.saved : about;
   const changes = FIELDS.filter(field => field.name in edits && edits[field.name] !== stored(field, settings)).map(field => [field, edits[field.name]]);
-  const edit = name => value => { setEdits(before => ({ ...before, [name]: value })); setOutcome(({ about, saved }) => ({ about, saved })); };
+  const edit = field => value => {
+    // A field with its stored value follows the server again, so that it cannot undo a colleague's change.
+    setEdits(({ [field.name]: _, ...others }) => (value === stored(field, settings) ? others : { ...others, [field.name]: value }));
+    setOutcome(({ about, saved }) => ({ about, saved }));
+  };
   const save = async event => {
     event.preventDefault();
     if (!changes.length) return setOutcome({ ...outcome, message: "Nothing has changed." });
@@ -109,15 +119,15 @@ export function SettingsForm({ queue, about, done, disabled }) {
       const { settings: current = {} } = await call("GetQueue", { queue });
       const saved = await call("SetQueue", { queue, ...requestOf(changes, current) });
       setEdits(now => Object.fromEntries(Object.entries(now).filter(([name, value]) => value !== edits[name])));
-      setOutcome({ about, saved, message: `Saved: ${changes.map(([{ label }]) => label).join(", ")}.` });
+      setOutcome({ about, saved, message: describeSaved(current, saved.settings) });
       return done();
     } catch (error) {
       return setOutcome({ error });
     }
   };
-  const input = field => html`<${Field} key=${field.name} field=${field} before=${stored(field, settings)} value=${edits[field.name] ?? stored(field, settings)} stats=${about.figures ?? {}} required=${isRequired(field, changes)} edit=${edit(field.name)} />`;
+  const input = field => html`<${Field} key=${field.name} field=${field} before=${stored(field, settings)} value=${edits[field.name] ?? stored(field, settings)} stats=${about.figures ?? {}} required=${isRequired(field, changes)} edit=${edit(field)} />`;
   return html`<details class="card settings"><summary><b>Settings</b> <span class="soft">${describe(settings)}</span></summary>
-    <form aria-label="Settings" onSubmit=${save}><p class="soft">To unset a setting, empty its field.${retries && ` Retries, unless a task has its own policy: ${retries}.`}</p>
+    <form aria-label="Settings" onSubmit=${save}><p class="soft">An empty field or 0 unsets a setting.${retries && ` Retries, unless a task has its own policy: ${retries}.`}</p>
       ${Object.entries(SECTIONS).map(([title, fields]) => html`<fieldset disabled=${disabled}><legend>${title}</legend>${fields.map(input)}</fieldset>`)}
       <div class="row"><button class="primary" disabled=${disabled}>Save changes</button><button type="button" disabled=${disabled} onClick=${() => { setEdits({}); setOutcome({}); }}>Discard changes</button>
         <span role="status">${outcome.message}</span>${outcome.error && html`<span class="hot" role="alert">${outcome.error.message}</span>`}</div></form></details>`;

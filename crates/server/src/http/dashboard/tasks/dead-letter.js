@@ -87,7 +87,7 @@ function Cause({ one, queue, isAlone, readAt, may, again }) {
   const act = (verb, effect, method) => confirmCause(one, readAt, verb, effect, method);
   const tasks = (amount, filters) => (number(amount) ? html`<a href=${tasksLink(cause, queues.length === 1 ? queues[0].queue : queue, filters)}>${count(amount)}</a>` : "–");
   return html`<tr data-about=${`${queues.slice(0, MAX_NAMED).map(({ queue }) => queue).join(", ")}, ${cause}`}>
-    <td class="text"><a href=${causeLink(cause, queue)}>${cause || "No error message (timed out, or none reported)"}</a>${!isAlone && html`<${LastError} ...${one} /><details><summary>Last error</summary><${CauseDetails} ...${one} queue=${queue} /></details>`}</td>
+    <td class="text"><a href=${isAlone ? tasksLink(cause, queue) : causeLink(cause, queue)}>${cause || "No error message (timed out, or none reported)"}</a>${!isAlone && html`<${LastError} ...${one} /><details><summary>Last error</summary><${CauseDetails} ...${one} queue=${queue} /></details>`}</td>
     <td class=${`n ${number(dead) ? "hot" : ""}`}>${tasks(dead, { stands: "dead" })}</td><td class="n">${tasks(retried, { stands: "not dead" })}</td>
     <td class="name"><${QueueLinks} queues=${queues.map(one => one.queue)} most=${MAX_NAMED} /></td>
     <td class="name">${values.slice(0, MAX_NAMED).map(describeAffected).join(", ")}</td>

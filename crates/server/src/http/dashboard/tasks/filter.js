@@ -15,11 +15,15 @@ export const GROUPS = new Map([
 const ORDERS = [["", "Newest first"], ["oldest first", "Oldest first"], ["due", "Due first"]];
 /** The URL parameters of the fields under "More filters". */
 const MORE_FILTERS = ["state", "function", "args", "uniqueKey", "worker", "error", "payload", "run", "key", "value", "cause", "from", "before"];
+const MAX_TERMS = 16;
 /** Stands for the empty cause, because an empty field matches all tasks. */
 export const NO_ERROR = "(no error)";
 
 /** A space starts another condition only before `NAME=` and outside of quotes, so that `name=Ann Lee` is one. */
 const conditions = text => text.trim().split(/\s+(?=[^\s="]+=[^"]*(?:"[^"]*"[^"]*)*$)/);
+
+/** A text with more conditions than the server accepts is a pasted error. */
+const searchTerms = text => (conditions(text).length > MAX_TERMS ? [text] : conditions(text));
 
 /** The URL parameters that search the metadata for `KEY=VALUE` or a value. */
 export function metadataQuery(text) {
@@ -33,11 +37,11 @@ export function listOf({ search = "", queue, state, worker, run, uniqueKey, stan
   const metadata = { ...(key && { [key]: value }), ...(handler && { function: handler }) };
   const times = { ...(from && { updatedFrom: fromFieldValue(from) }), ...(before && { updatedBefore: fromFieldValue(before) }) };
   const filter = { queue, currentState: state, worker, run, uniqueKey, metadata, ...flags, ...times };
-  return { filter, search: search.trim() ? conditions(search) : undefined, arguments: args ? conditions(args) : undefined, errorPart: error || undefined, payloadPart: payload || undefined, cause: cause === NO_ERROR ? "" : cause || undefined, metadataValue: (!key && value) || undefined };
+  return { filter, search: search.trim() ? searchTerms(search) : undefined, arguments: args ? conditions(args) : undefined, errorPart: error || undefined, payloadPart: payload || undefined, cause: cause === NO_ERROR ? "" : cause || undefined, metadataValue: (!key && value) || undefined };
 }
 
 /** Whether the query selects tasks by more than their queue and status. */
-export const isNarrowed = query => Boolean(query.search?.trim()) || MORE_FILTERS.some(name => query[name]);
+export const isNarrowed = query => Boolean(query.search?.trim()) || query.order === "due" || MORE_FILTERS.some(name => query[name]);
 
 /** The value that a form field shows for a URL parameter. */
 const shown = (name, text = "") => (["from", "before"].includes(name) ? toFieldValue(fromFieldValue(text)).replace("–", "") : text.replace(/[\r\n]/g, ""));
@@ -49,6 +53,13 @@ function addressOf(form, query) {
     if (text === shown(name, query[name])) return [name, query[name]];
     return [name, ["from", "before"].includes(name) ? isoTimestamp(fromFieldValue(text)) : text];
   })));
+}
+
+/** Applies the values that the user has typed into the page's form, together with this status. */
+export function applyFilters(main, status) {
+  const form = main.querySelector("form.filters");
+  form.elements.stands.value = status;
+  form.requestSubmit();
 }
 
 export function Filter({ query, tasks, onTyped }) {

@@ -3,7 +3,7 @@ import { call, usePolled } from "../core/api.js";
 import { link } from "../core/components.js";
 import { count, number } from "../core/format.js";
 import { html } from "../core/html.js";
-import { GROUPS, isNarrowed } from "./filter.js";
+import { GROUPS, applyFilters, isNarrowed } from "./filter.js";
 import { FINISHED, LIVE, shownStatuses, statusTitle } from "./status.js";
 
 /** The server counts live tasks by status, but finished ones only as events of the last hour. */
@@ -13,8 +13,8 @@ function countsOf({ statuses = {}, events = {} }) {
   return { "": total(LIVE, statuses), ...each(LIVE, statuses), archived: total(FINISHED, events), ...each(FINISHED, events) };
 }
 
-/** `revision` changes after a bulk operation. */
-export function StatusTabs({ query, revision }) {
+/** `revision` changes after a bulk operation. `isTyped` means that the filter form has unapplied values. */
+export function StatusTabs({ query, revision, isTyped }) {
   const { queue = "", stands = "" } = query;
   // The counts cover a whole queue, so they would contradict a list of search results.
   const hasCounts = !isNarrowed(query);
@@ -22,7 +22,8 @@ export function StatusTabs({ query, revision }) {
   const counts = hasCounts && overview.data ? countsOf(overview.data) : {};
   // A search by unique key includes finished tasks.
   const title = status => (!status && query.uniqueKey ? "Any" : GROUPS.get(status)?.[0] ?? statusTitle(status));
-  const tab = status => html`<a key=${status} href=${link("tasks", "", { ...query, stands: status })} aria-current=${status === stands ? "true" : null}>
+  const keepTyped = status => event => { event.preventDefault(); applyFilters(event.target.closest("main"), status); };
+  const tab = status => html`<a key=${status} href=${link("tasks", "", { ...query, stands: status })} onClick=${isTyped ? keepTyped(status) : undefined} aria-current=${status === stands ? "true" : null}>
     ${title(status)}${Object.hasOwn(counts, status) && html` <b class=${status === "dead" && counts.dead ? "hot" : ""}>${count(counts[status])}</b>`}</a>`;
   const live = LIVE.filter(status => !hasCounts || status === stands || shownStatuses(counts).includes(status));
   const [first, finished] = [["live and archived", "", ...live], ["archived", ...FINISHED]];

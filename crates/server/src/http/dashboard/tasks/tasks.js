@@ -71,7 +71,7 @@ export function Tasks({ query, may }) {
   const isReadOnly = !may("operate") || hasFinished || hasUnappliedFilters || target.filter.statuses?.length === 0;
   return html`<div class="title"><h2>Tasks</h2><${SubmitTask} queue=${query.queue} may=${may} /></div>
     <${Filter} key=${turn} query=${query} tasks=${tasks} onTyped=${isTyped => setTyped(before => ({ isTyped, turn: before.turn + !isTyped }))} />
-    <${StatusTabs} query=${query} revision=${revision} />
+    <${StatusTabs} query=${query} revision=${revision} isTyped=${isTyped} />
     <${ErrorBanner} error=${list.error} />
     <${CollapsedOnPhone} summary=${`Actions for ${chosen.size ? `${chosen.size} selected` : `all ${total}matching tasks`}`}><div class="row"><span class="soft">${chosen.size ? `${chosen.size} selected` : hasUnappliedFilters ? "Apply the filters first" : `All ${total}matching`}:</span>
       <${ActionButton} kind="danger" disabled=${isReadOnly} ask=${ask("Cancel", "CancelTasks")} done=${again}>Cancel tasks</${ActionButton}>
