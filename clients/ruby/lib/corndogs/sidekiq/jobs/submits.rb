@@ -49,7 +49,7 @@ module Corndogs
         # A dead task has no unique key.
         def dead(request) = request.except(:uniqueMode).merge(DEAD)
 
-        # Splits the items of a batch call. An item that exceeds the limit by itself is sent alone.
+        # Splits the items of a batch call. An oversized item gets its own batch.
         def batches(requests)
           return [requests] if requests.size == 1
 
