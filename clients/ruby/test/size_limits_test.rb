@@ -5,9 +5,9 @@ require_relative "support/helper"
 class SizeLimitsTest < SidekiqTest
   NGINX_DEFAULT = 1 << 20
 
-  # Sends all further calls through a proxy that rejects larger requests, and records their paths in @rejected.
+  # Sends all further calls through a proxy that rejects larger requests, and records the paths of the others in @forwarded.
   def limit_requests(bytes)
-    @rejected = []
+    @forwarded = []
     server = TCPServer.new("127.0.0.1", 0)
     # The proxy outlives the test, as the worker does.
     Thread.new { loop { Thread.new(server.accept) { |client| forward(client, bytes) } } }
@@ -17,10 +17,9 @@ class SizeLimitsTest < SidekiqTest
   def forward(client, limit)
     head = client.gets("\r\n\r\n") or return
     body = client.read(head[/^content-length: (\d+)/, 1].to_i)
-    if body.bytesize > limit
-      @rejected << head.split[1]
-      return client.write("HTTP/1.1 413 Content Too Large\r\nConnection: close\r\n\r\n<html>")
-    end
+    return client.write("HTTP/1.1 413 Content Too Large\r\nConnection: close\r\n\r\n<html>") if body.bytesize > limit
+
+    @forwarded << head.split[1]
     TCPSocket.open(*ENV.fetch("CORNDOGS_ADDRESS").split(":")) do |node|
       node.write(head.sub("\r\n", "\r\nconnection: close\r\n"), body)
       client.write(node.read)
@@ -47,24 +46,30 @@ class SizeLimitsTest < SidekiqTest
     outcomes&.close
   end
 
-  def test_bulk_pushes_of_any_shape_fit_the_default_limit
+  def test_bulk_push_below_a_mebibyte_of_payloads_is_one_request
+    limit_requests(Float::INFINITY)
+    Echo.perform_bulk([["x" * 600]] * 1000)
+    assert_equal [1000, 1], [Sidekiq::Queue.new.size, @forwarded.grep(/SubmitTasks/).size]
+  end
+
+  def test_bulk_pushes_of_any_shape_pass_the_default_limit
     limit_requests(NGINX_DEFAULT)
     Echo.perform_bulk([["x" * 600]] * 1000)
     Echo.set(corndogs: { labels: { quotes: '"' * 1000 } }).perform_bulk([[]] * 300)
     Echo.perform_bulk([["ü" * 130_900]] * 3)
-    assert_equal [1303, []], [Sidekiq::Queue.new.size, @rejected]
+    assert_equal 1303, Sidekiq::Queue.new.size
   end
 
-  def test_import_fits_the_default_limit
+  def test_import_passes_the_default_limit
     limit_requests(NGINX_DEFAULT)
     enqueue_in_redis([5000] * 200)
-    assert_equal [{ moved: 200, left: 0 }, []], [Corndogs::Sidekiq.import, @rejected]
+    assert_equal({ moved: 200, left: 0 }, Corndogs::Sidekiq.import)
   end
 
-  def test_completions_fit_the_default_limit
+  def test_completions_pass_the_default_limit
     limit_requests(NGINX_DEFAULT)
     statuses = complete_with_large_results(30).map { call("GetTask", uuid: _1)["status"] }
-    assert_equal [["completed"], []], [statuses.uniq, @rejected]
+    assert_equal ["completed"], statuses.uniq
   end
 
   def test_import_under_a_lower_limit_leaves_only_oversized_jobs

@@ -14,10 +14,7 @@ module Corndogs
       MAIL_JOBS = %w[ActionMailer::MailDeliveryJob ActionMailer::DeliveryJob].freeze
       HEADERS = { "corndogs-payload-placeholder" => "omitted" }.freeze
       BATCH_TASKS = 1000
-      # nginx's default limit for a request.
       BATCH_BYTES = 1 << 20
-      # Covers the JSON around an item, which is at most `{"submits":[{"task":…}]}`.
-      ITEM_OVERHEAD = 32
 
       class << self
         # A duplicate gets the jid of the job that has its unique key.
@@ -30,11 +27,7 @@ module Corndogs
         end
 
         def submit(requests, retry_for: nil)
-          batches(requests).flat_map do |tasks|
-            Sidekiq.queues.register(tasks.map { |task| task[:queue] }, retry_for:)
-            response = Sidekiq.cluster.call("SubmitTasks", { tasks: }, retry_for:, headers: HEADERS)
-            response["tasks"].map { |fields| Task.new(fields) }
-          end
+          batches(requests).flat_map { |tasks| submit_batch(tasks, retry_for) }
         end
 
         def request(job)
@@ -49,22 +42,31 @@ module Corndogs
         # A dead task has no unique key.
         def dead(request) = request.except(:uniqueMode).merge(DEAD)
 
-        # Splits the items of a batch call. An oversized item gets its own batch.
         def batches(requests)
-          return [requests] if requests.size == 1
-
           bytes = 0
           requests.each_with_object([]) do |request, batches|
-            size = JSON.generate(request).bytesize + ITEM_OVERHEAD
-            bytes += size
+            bytes += request[:payload].bytesize
             next batches.last << request if batches.any? && batches.last.size < BATCH_TASKS && bytes <= BATCH_BYTES
 
-            bytes = size
+            bytes = request[:payload].bytesize
             batches << [request]
           end
         end
 
+        # A proxy may have a lower size limit than the server. Returns nil if smaller batches would not help.
+        def halves(batch, error)
+          batch.each_slice((batch.size + 1) / 2) if error.too_large? && batch.size > 1
+        end
+
         private
+
+        def submit_batch(tasks, retry_for)
+          Sidekiq.queues.register(tasks.map { |task| task[:queue] }, retry_for:)
+          response = Sidekiq.cluster.call("SubmitTasks", { tasks: }, retry_for:, headers: HEADERS)
+          response["tasks"].map { |fields| Task.new(fields) }
+        rescue Rejected => e
+          (halves(tasks, e) || raise).flat_map { |half| submit_batch(half, retry_for) }
+        end
 
         def labels(job)
           name = (job["wrapped"] || job["class"]).to_s

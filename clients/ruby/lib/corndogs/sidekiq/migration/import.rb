@@ -100,10 +100,7 @@ module Corndogs
           result["code"] && result["reason"] != "uuid_taken" ? reject(queue, result["message"]) : [task[:uuid]]
         end
       rescue Rejected => e
-        return reject(queue, e.message) unless e.too_large? && tasks.size > 1
-
-        # Behind a lower size limit, the same batch would be rejected each time.
-        tasks.each_slice((tasks.size + 1) / 2).flat_map { |half| submit_batch(queue, half) }
+        Submits.halves(tasks, e)&.flat_map { |half| submit_batch(queue, half) } || reject(queue, e.message)
       end
 
       def reject(queue, message)

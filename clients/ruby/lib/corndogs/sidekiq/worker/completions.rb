@@ -11,10 +11,6 @@ module Corndogs
       def complete_batch
         batch = [@completions.pop]
         batch << @completions.pop until @completions.empty? || batch.size == MAX_BATCH
-        Submits.batches(batch.map(&:last)).each { |requests| complete_together(batch.shift(requests.size)) }
-      end
-
-      def complete_together(batch)
         batch.zip(call("CompleteTasks", { tasks: batch.map(&:last) })["results"]) do |(lease, request), result|
           finish(lease) do
             next if result["code"].nil? || (result["reason"] == "lease_lost" && complete_late(lease, request))
