@@ -9,8 +9,9 @@ use super::flags::json_input::read_requests;
 use super::flags::payload::parse_base64;
 use super::flags::request_fields::{parse_key_value, parse_past_time};
 use super::output::text_format;
-use crate::config::time_parser::infer_timestamp_unit;
 use crate::proto::v1alpha1::{CompleteTaskRequest, SubmitTaskRequest, Task};
+
+const YEAR_2000_NS: i64 = 946_684_800_000_000_000;
 
 fuzz_target!(
     /// Lines of requests, values of flags, and tasks to be shown.
@@ -46,7 +47,8 @@ fn run(bytes: &[u8]) {
         }
         2 => {
             if let Ok(at_ns) = parse_past_time(&text) {
-                if infer_timestamp_unit(at_ns).is_none() {
+                // A number in this range is read in another unit, or rejected as implausible.
+                if !(1..YEAR_2000_NS).contains(&at_ns) {
                     assert_eq!(parse_past_time(&at_ns.to_string()), Ok(at_ns));
                 }
                 format_timestamp(at_ns);
