@@ -72,7 +72,7 @@ fn value_run(bytes: &[u8]) {
     match kind {
         0 => {
             if let Ok(duration) = value::parse_duration(&text) {
-                let again = value::parse_duration(&format!("{}ms", duration.as_millis()));
+                let again = value::parse_duration(&format!("{}ns", duration.as_nanos()));
                 assert_eq!(again, Ok(duration));
                 // A count of nanoseconds never overflows.
                 assert!(i64::try_from(duration.as_nanos()).is_ok());
