@@ -56,7 +56,8 @@ compatibility() {
     local venv=${CARGO_TARGET_DIR:-$PWD/target}/venv-tests path
     tests/install.sh "$venv" --full
     path=$(tests/languages.sh)
-    PATH=$path "$venv/bin/python" tests/compatibility/run.py "$@"
+    # The environment is installed without bytecode.
+    PYTHONDONTWRITEBYTECODE='' PATH=$path "$venv/bin/python" tests/compatibility/run.py "$@"
 }
 
 [ $# -gt 0 ] || set -- simulation jepsen-lite applications power fuzz planted kubernetes busy compatibility
