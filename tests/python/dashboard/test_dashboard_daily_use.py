@@ -76,7 +76,8 @@ def test_requeue_and_run_now_affect_only_their_own_statuses(shop, open_page):
     page.get_by_label("Sort by").select_option("Due first")
     page.get_by_role("button", name="Apply filters").click()
     expect(page.locator("tbody tr")).to_contain_text(["due in 3 h", "due in 5 h", "due in 9 h"])
-    # This order hides the waiting tasks, so bulk operations omit them.
+    # This order hides the waiting tasks, so the counts disappear, and bulk operations omit those tasks.
+    expect(page.get_by_role("group", name="Status").get_by_role("link", name="Live")).to_have_text("Live")
     page.get_by_role("button", name="Cancel tasks").click()
     expect(page.get_by_role("dialog")).to_contain_text("Cancel 3 tasks")
     confirm(page, "Keep them")
