@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import tempfile
@@ -38,6 +39,8 @@ class Application(ExitStack):
         return process
 
     def use_redis(self):
+        if shutil.which("redis-server") is None:
+            pytest.skip("redis-server is not installed")
         # The path of a socket must be short.
         socket = Path(self.enter_context(tempfile.TemporaryDirectory())) / "redis"
         self.start("redis-server", "--port", "0", "--unixsocket", socket, "--save", "", stdout=subprocess.DEVNULL)
