@@ -13,7 +13,7 @@ from results import OUTCOMES, PartError, Results, read_exclusions
 from runners import capture, run_go, run_libtest, run_node, run_pytest
 from trees import CURRENT, ROOT, TYPESCRIPT, Release, current_binary, link, output
 
-PREVIOUS_RELEASE = "cd232b91"
+PREVIOUS_RELEASE = "bf564800"
 SIDEKIQ_TESTS = "tests/python/languages/test_sidekiq.py"
 
 

@@ -7,6 +7,7 @@
 mod version_5;
 mod version_6;
 mod version_7;
+mod version_8;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -477,6 +478,7 @@ async fn fill_copy(server: &Server, prefix: &'static str) {
     Fixture::new(server, prefix).await.fill().await;
     version_6::Fixture::new(server, prefix).await.fill().await;
     fixture.fill().await;
+    version_8::Fixture::new(server, prefix).await.fill().await;
     fill_by_frameworks(server, prefix);
     // This takes over a minute, so the statistics also have a finished one.
     fixture.wait_for_incidents().await;
@@ -621,6 +623,9 @@ async fn assert_is_read(version: u32) {
             if version::HANDLER_REPORTS.is_in(version) {
                 version_7::Fixture::new(&server, prefix).await.check().await;
             }
+            if version::DUE_ORDER.is_in(version) {
+                version_8::Fixture::new(&server, prefix).await.check().await;
+            }
         };
         tokio::join!(check("snapshot"), check("log"));
     }
@@ -649,6 +654,7 @@ version_tests! {
     5 files_of_version_5_are_read
     6 files_of_version_6_are_read
     7 files_of_version_7_are_read
+    8 files_of_version_8_are_read
 }
 
 #[tokio::test]

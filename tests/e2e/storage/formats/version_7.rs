@@ -15,6 +15,7 @@ use crate::common::corruption::{corrupt_value, large_value};
 use crate::common::large_values::wait_for_state;
 use crate::common::{Server, code};
 use crate::tasks::statuses::message;
+pub use handlers::with_reports;
 
 /// One copy of the data, in queues that begin with `prefix`.
 pub struct Fixture<'a> {

@@ -13,7 +13,7 @@ use crate::limits::keyed_limits;
 /// Enough for automatic prefetch to begin.
 const BACKLOG: usize = 70;
 
-fn with_reports<T>(mut request: Request<T>) -> Request<T> {
+pub fn with_reports<T>(mut request: Request<T>) -> Request<T> {
     for (name, value) in [
         ("corndogs-reports", "handlers"),
         ("corndogs-slots", "1"),
