@@ -34,6 +34,7 @@ mod random_log;
 mod recent_activity;
 mod records;
 mod resolver;
+mod return_states;
 mod script;
 mod stats;
 mod steps_model;

@@ -1,0 +1,74 @@
+//! Enumerates all short sequences of the calls that touch a task, and checks that none leaves it where no worker looks.
+//!
+//! The oracle knows only the stage that the user last named. A live task that nobody holds waits there, or is dead, and a
+//! requeue returns a dead task there.
+
+mod calls;
+
+use calls::{CALLS, Call, SUBMITS, User};
+
+use crate::version;
+
+const SEQUENCE_LENGTH: usize = 4;
+
+#[derive(Default)]
+struct Findings {
+    sequences: u64,
+    stranded: Vec<String>,
+}
+
+/// Ends the task's lease and requeues it, as far as the user expects that to be necessary, and returns its state.
+fn settled_state(mut user: User) -> String {
+    if user.task().is_in_flight() {
+        user.perform(Call::TimePasses);
+    }
+    if user.task().is_dead() || user.has_expiry && user.task().current_state != user.stage.into() {
+        user.perform(Call::Requeue);
+    }
+    let state = user.task().current_state.to_string();
+    let is_claimable = user.perform(Call::Claim("", ""));
+    assert_eq!(is_claimable, state == user.stage);
+    state
+}
+
+fn explore(user: &User, calls: &mut Vec<Call>, findings: &mut Findings) {
+    findings.sequences += 1;
+    let state = settled_state(user.clone());
+    if state != user.stage {
+        let stage = user.stage;
+        let finding = format!("{calls:?} leaves it in {state}, not in {stage}");
+        return findings.stranded.push(finding);
+    }
+    if calls.len() > SEQUENCE_LENGTH {
+        return;
+    }
+    for call in CALLS {
+        let mut next = user.clone();
+        // Without the call that changed nothing, this is a shorter sequence.
+        if next.perform(call) {
+            calls.push(call);
+            explore(&next, calls, findings);
+            calls.pop();
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_sequence_of_calls_strands_a_task() {
+    let mut findings = Findings::default();
+    for submit in SUBMITS {
+        let mut user = User::new(version::NEWEST);
+        assert!(user.perform(submit));
+        explore(&user, &mut vec![submit], &mut findings);
+    }
+    let Findings {
+        sequences,
+        mut stranded,
+    } = findings;
+    let count = stranded.len();
+    println!("{count} of {sequences} sequences strand the task");
+    stranded.sort_by_key(String::len);
+    stranded.truncate(20);
+    assert!(count == 0, "the shortest:\n{}", stranded.join("\n"));
+}
