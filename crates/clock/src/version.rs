@@ -141,6 +141,9 @@ gates! {
     8 DEFAULT_RETRY_CAPS "A backoff without a cap gets the default one, if the task has a client library's default attempts."
     8 ACCEPTABLE_WAITS "A queue's settings include the wait that causes a notification."
     8 FAIR_SIGNAL_RECORDS "The audit log drops the most common signals first, and no signal evicts an operation."
+
+    9 RETURN_STATES "A task returns to the state that it was claimed from, unless a call names another."
+    9 UNRECEIVED_CLAIMS "A unary claim whose caller never received its tasks can be undone."
 }
 
 /// Enables the test version in debug builds.

@@ -415,6 +415,7 @@ PausedFunction: function 1, since 2 int64, paused_until 3 int64, reason 4
 PauseFunction: function 1, paused 2 bool, pause_for 3 int64, reason 4
 SetQueueRequest: pause_function 24 PauseFunction
 ListTasksRequest: search 17 repeated string
+RequeueTasksResponse: skipped 4 map string int64
 ";
 
 const SCHEDULE_CALLS: &str =

@@ -5,10 +5,12 @@
 
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::pin::{Pin, pin};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt, OptionFuture};
 
+use super::propose::ClaimWatch;
 use super::wait::{Delegations, DeliveryPermit, Demand, Ticket, Turn, WaitTime, release_delay};
 use super::{Node, NodeError};
 use crate::proto::durable::{self, RequestKey, command::Kind};
@@ -19,12 +21,28 @@ use crate::raft::network::wait_stream::FollowerClaims;
 use crate::store::View;
 use crate::store::rows::Task;
 use crate::store::waiters::Waiter;
+use corndogs_clock::version;
 
 /// The delay before a rejected attempt is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The outcome of a claim, and the memory that was reserved for its tasks.
 type Claimed = (Outcome, Option<DeliveryPermit>);
+
+/// The state of a unary call that claims tasks.
+#[derive(Default)]
+pub struct ClaimCall {
+    /// The time that it has waited for a task or for memory.
+    pub waited: WaitTime,
+    watch: OnceLock<Arc<ClaimWatch>>,
+}
+
+impl ClaimCall {
+    /// Reports that the response is complete. Otherwise, the claim is undone once the call is dropped.
+    pub fn mark_delivered(&self) {
+        self.watch.get().inspect(|watch| watch.mark_delivered());
+    }
+}
 
 /// The kind of a claim attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +68,7 @@ impl Node {
     /// Claims one or several tasks, and waits up to `wait` for the first one.
     ///
     /// Waiting claims are served in arrival order. Dropping the future cancels the claim, unless it is already in the
-    /// log. The time spent waiting is added to `waited`.
+    /// log. It is then undone, unless [`ClaimCall::mark_delivered`] was called.
     ///
     /// # Errors
     /// As [`Node::execute`]; unavailable as soon as the node rejects claims.
@@ -59,15 +77,15 @@ impl Node {
         kind: Kind,
         key: Option<RequestKey>,
         wait: Duration,
-        waited: &'a WaitTime,
+        call: &'a ClaimCall,
     ) -> BoxFuture<'a, Result<Claimed, NodeError>> {
         Box::pin(async move {
             match claim_of(&kind).filter(|_| !wait.is_zero()) {
-                None => self.claim_now(kind, key, waited).await,
+                None => self.claim_now(kind, key, call).await,
                 // Boxed, to keep the future small for claims that don't wait.
                 Some(claim) => {
                     let ticket = self.waits.tickets.issue(claim);
-                    Box::pin(self.claim_from_lanes(ticket, kind, key, wait, waited)).await
+                    Box::pin(self.claim_from_lanes(ticket, kind, key, wait, call)).await
                 }
             }
         })
@@ -80,15 +98,16 @@ impl Node {
         kind: Kind,
         key: Option<RequestKey>,
         wait: Duration,
-        waited: &WaitTime,
+        call: &ClaimCall,
     ) -> Result<Claimed, NodeError> {
+        let waited = &call.waited;
         let answered = key.as_ref().map(|key| {
             let mut state = self.store.lock();
             let name = idempotency_records::record_key(&*state, key);
             state.await_row(&name)
         });
         if self.has_idempotency_record(key.as_ref()).await? {
-            return self.claim_now(kind, key, waited).await;
+            return self.claim_now(kind, key, call).await;
         }
         // Another request with this key may complete in the meantime. Its response then applies to this one too.
         let answered = OptionFuture::from(answered.map(Waiter::notified));
@@ -99,7 +118,7 @@ impl Node {
             }
         };
         let claimed = self
-            .claim_or_wait(ticket, over, waited, &kind, key.as_ref())
+            .claim_or_wait(ticket, over, call, &kind, key.as_ref())
             .await;
         if !waited.get().is_zero() {
             self.waits.seconds.record(waited.get().as_secs_f64());
@@ -122,15 +141,15 @@ impl Node {
         &self,
         ticket: Ticket,
         over: impl Future<Output = ()>,
-        waited: &WaitTime,
+        call: &ClaimCall,
         kind: &Kind,
         key: Option<&RequestKey>,
     ) -> Result<Claimed, NodeError> {
-        let mut over = pin!(over);
+        let (mut over, waited) = (pin!(over), &call.waited);
         let key = |attempt| key_for_attempt(key, attempt);
         if self.tries_first(&ticket)? {
             let claimed = self
-                .claim_now(kind.clone(), key(ClaimAttempt::First), waited)
+                .claim_now(kind.clone(), key(ClaimAttempt::First), call)
                 .await?;
             if !claimed.0.is_empty() {
                 return Ok(claimed);
@@ -148,7 +167,10 @@ impl Node {
             self.waits.turns.increment(1);
             let memory = reserve(self.demand_of(kind), Some(&ticket), waited).await;
             // Skip the check of the local state, because the task may not have reached this node yet.
-            match self.execute(kind.clone(), key(ClaimAttempt::Turn)).await {
+            match self
+                .execute_claim(kind.clone(), key(ClaimAttempt::Turn), call)
+                .await
+            {
                 Ok(outcome) if outcome.is_empty() => self.waits.empty_turns.increment(1),
                 // Nothing was done, and the wait has not expired. The claim keeps its wakeup during the delay, since
                 // other claims would be rejected too.
@@ -161,7 +183,7 @@ impl Node {
             }
         }
         drop(ticket);
-        self.claim_now(kind.clone(), key(ClaimAttempt::Last), waited)
+        self.claim_now(kind.clone(), key(ClaimAttempt::Last), call)
             .await
     }
 
@@ -315,7 +337,7 @@ impl Node {
         &self,
         kind: Kind,
         key: Option<durable::RequestKey>,
-        waited: &WaitTime,
+        call: &ClaimCall,
     ) -> Result<Claimed, NodeError> {
         if let Some(claim) = claim_of(&kind)
             && key.is_none()
@@ -326,8 +348,30 @@ impl Node {
                 _ => (Outcome::Task(None), None),
             });
         }
-        let memory = reserve(self.demand_of(&kind), None, waited).await;
-        Ok((self.execute(kind, key).await?, Some(memory)))
+        let memory = reserve(self.demand_of(&kind), None, &call.waited).await;
+        Ok((self.execute_claim(kind, key, call).await?, Some(memory)))
+    }
+
+    /// Like [`Node::execute`], and undoes the claim unless the call delivers its tasks.
+    async fn execute_claim(
+        &self,
+        kind: Kind,
+        key: Option<RequestKey>,
+        call: &ClaimCall,
+    ) -> Result<Outcome, NodeError> {
+        let new_watch = || self.claim_watcher.watch(key.clone());
+        let watch = self
+            .has(version::UNRECEIVED_CLAIMS)
+            .then(|| call.watch.get_or_init(new_watch).clone());
+        let mut command = durable::Command {
+            kind: Some(kind),
+            key,
+            audit_record: None,
+        };
+        if let Err(refusal) = self.check_writes(std::slice::from_ref(&command)) {
+            command = self.when_accepted(vec![command], refusal).await?.remove(0);
+        }
+        self.proposer.propose_watched(&command, watch).await
     }
 
     async fn finds_nothing(&self, claim: &durable::Claim) -> Result<bool, NodeError> {

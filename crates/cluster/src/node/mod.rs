@@ -57,6 +57,7 @@ use crate::store::lease_events::LeaseFeed;
 use crate::store::rows::{Name, Task};
 use crate::store::{DiskSpace, Store, StoreError, View};
 pub use backups::LastBackup;
+pub use claim::ClaimCall;
 pub use clock_skew::describe_skew;
 pub use disk_space::{can_finish_tasks, is_disk_almost_full, reserve_bytes};
 use disk_stall::DiskMonitor;
@@ -90,6 +91,7 @@ pub struct NodeInner {
     raft: Raft,
     peers: Peers,
     proposer: Proposer,
+    claim_watcher: propose::ClaimWatcher,
     reader: ReadBarrier,
     waits: WaitingClaims,
     deliveries: Arc<DeliveryBudget>,

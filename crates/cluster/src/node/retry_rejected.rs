@@ -37,9 +37,19 @@ impl Node {
     /// Proposes commands that were just rejected with `refusal`, if its cause clears soon.
     pub(super) fn propose_when_accepted(
         &self,
+        commands: Vec<Command>,
+        refusal: NodeError,
+    ) -> BoxFuture<'static, Result<Vec<Outcome>, NodeError>> {
+        let (proposer, accepted) = (self.proposer.clone(), self.when_accepted(commands, refusal));
+        Box::pin(async move { proposer.propose_all(&accepted.await?).await })
+    }
+
+    /// Returns such commands once they may be proposed.
+    pub(super) fn when_accepted(
+        &self,
         mut commands: Vec<Command>,
         mut refusal: NodeError,
-    ) -> BoxFuture<'static, Result<Vec<Outcome>, NodeError>> {
+    ) -> BoxFuture<'static, Result<Vec<Command>, NodeError>> {
         let node = self.clone();
         let held = match self.retry_timeout(&refusal) {
             Duration::ZERO => None,
@@ -58,7 +68,7 @@ impl Node {
                 match node.check_writes(&commands) {
                     Ok(()) => {
                         drop(held);
-                        return node.proposer.propose_all(&commands).await;
+                        return Ok(commands);
                     }
                     Err(error) => refusal = error,
                 }

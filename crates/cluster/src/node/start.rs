@@ -60,14 +60,16 @@ impl Node {
         let waits = WaitingClaims::start(&raft, &peers, &store, &clock, &health);
         let dispatcher = waits.leader.clone();
         let wake: propose::WakeClaims = Box::new(move |commands| dispatcher.wake_ahead(commands));
+        let proposer = propose::start(
+            raft.clone(),
+            peers.clone(),
+            clock.clone(),
+            health.clone(),
+            wake,
+        );
         let node = Self(Arc::new(NodeInner {
-            proposer: propose::start(
-                raft.clone(),
-                peers.clone(),
-                clock.clone(),
-                health.clone(),
-                wake,
-            ),
+            claim_watcher: propose::ClaimWatcher::start(proposer.clone()),
+            proposer,
             reader: ReadBarrier::start(raft.clone(), peers.clone()),
             waits,
             deliveries: DeliveryBudget::new(store.clone(), options.max_payload),

@@ -33,6 +33,12 @@ pub enum BatchFailure {
 /// Receives the outcomes of a batch, in the order of its commands.
 pub type OutcomeCallback = Box<dyn FnOnce(Result<Vec<Outcome>, BatchFailure>) + Send>;
 
+/// Receives the outcomes of a batch that is applied after its outcome was reported as unknown.
+pub type LateCallback = Box<dyn FnOnce(&[Outcome]) + Send>;
+
+/// Many failed batches are never applied, so only the newest keep their [`LateCallback`].
+const MAX_LATE_BATCHES: usize = 1024;
+
 /// The last entry that this node has applied.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AppliedEntry {
@@ -90,12 +96,28 @@ struct BatchTable {
     /// The leadership of the last applied entry (see `on_entry_applied`), under the lock that also guards the batches.
     leader: Option<LeaderId>,
     batches: BTreeMap<u64, Batch>,
+    late: BTreeMap<u64, LateCallback>,
+}
+
+impl BatchTable {
+    /// Returns the callback of a batch that has been removed, and keeps its late one if it may still be applied.
+    fn give_up(&mut self, (number, batch): (u64, Batch), lost: BatchFailure) -> OutcomeCallback {
+        let may_be_applied = !matches!(lost, BatchFailure::NothingDone | BatchFailure::Overloaded);
+        if let Some(late) = batch.late.filter(|_| may_be_applied) {
+            self.late.insert(number, late);
+        }
+        if self.late.len() > MAX_LATE_BATCHES {
+            self.late.pop_first();
+        }
+        batch.done
+    }
 }
 
 struct Batch {
     leader: LeaderId,
     route: u64,
     done: OutcomeCallback,
+    late: Option<LateCallback>,
 }
 
 impl Default for PendingBatches {
@@ -117,7 +139,7 @@ impl PendingBatches {
         leader: LeaderId,
         route: u64,
         commands: u32,
-        done: OutcomeCallback,
+        (done, late): (OutcomeCallback, Option<LateCallback>),
     ) -> Option<Origin> {
         let mut waiting = self.waiting.lock();
         if waiting.leader > Some(leader) {
@@ -133,6 +155,7 @@ impl PendingBatches {
                 leader,
                 route,
                 done,
+                late,
             },
         );
         Some(Origin {
@@ -144,9 +167,11 @@ impl PendingBatches {
 
     /// Fails a batch. Does nothing if the batch has already completed.
     pub fn fail(&self, batch: u64, lost: BatchFailure) {
-        let batch = self.waiting.lock().batches.remove(&batch);
-        if let Some(batch) = batch {
-            (batch.done)(Err(lost));
+        let mut waiting = self.waiting.lock();
+        if let Some(batch) = waiting.batches.remove_entry(&batch) {
+            let done = waiting.give_up(batch, lost);
+            drop(waiting);
+            done(Err(lost));
         }
     }
 
@@ -161,15 +186,16 @@ impl PendingBatches {
     }
 
     fn fail_if(&self, gone: impl Fn(&Batch) -> bool, lost: BatchFailure) {
-        let given_up: Vec<Batch> = {
+        let given_up: Vec<OutcomeCallback> = {
             let mut waiting = self.waiting.lock();
             let batches = std::mem::take(&mut waiting.batches).into_iter();
             let (given_up, stay): (BTreeMap<_, _>, _) = batches.partition(|(_, batch)| gone(batch));
             waiting.batches = stay;
-            given_up.into_values().collect()
+            let given_up = given_up.into_iter();
+            given_up.map(|batch| waiting.give_up(batch, lost)).collect()
         };
-        for batch in given_up {
-            (batch.done)(Err(lost));
+        for done in given_up {
+            done(Err(lost));
         }
     }
 
@@ -201,6 +227,11 @@ impl PendingBatches {
             let outcomes: Vec<Outcome> = outcomes.by_ref().take(count).collect();
             if let Some(batch) = batch {
                 (batch.done)(Ok(outcomes));
+                continue;
+            }
+            let late = self.waiting.lock().late.remove(&origin.batch);
+            if let Some(late) = late {
+                late(&outcomes);
             }
         }
         let is_new_leader = {
@@ -263,7 +294,7 @@ mod tests {
                 .lock()
                 .push((name, result.map(|outcomes| outcomes.len())));
         };
-        batches.register(leader(term), name, 2, Box::new(done))
+        batches.register(leader(term), name, 2, (Box::new(done), None))
     }
 
     fn leader(term: u64) -> LeaderId {

@@ -119,16 +119,23 @@ fn apply_command<S: ViewMut>(
         (Some(_), Some(kind)) => rules::stored_outcome::request_payloads(kind),
         _ => Vec::new(),
     };
-    let perform_audited = |store: &mut S| match audit_record {
-        None => dispatch(store, now, kind),
-        Some(record) => admin::audit::apply_audited(store, now, *record, kind, dispatch),
-    };
-    match key {
-        None => perform_audited(store),
-        Some(key) => {
-            rules::idempotency_records::apply_once(store, now, key, &payloads, perform_audited)
+    let mut is_retried_claim = matches!(kind, Some(Kind::Claim(_) | Kind::ClaimTasks(_)));
+    let perform_audited = |store: &mut S| {
+        is_retried_claim = false;
+        match audit_record {
+            None => dispatch(store, now, kind),
+            Some(record) => admin::audit::apply_audited(store, now, *record, kind, dispatch),
         }
+    };
+    let Some(key) = key else {
+        return perform_audited(store);
+    };
+    let outcome =
+        rules::idempotency_records::apply_once(store, now, key, &payloads, perform_audited)?;
+    if is_retried_claim {
+        tasks::unreceived_claims::count_retry(store, &outcome)?;
     }
+    Ok(outcome)
 }
 
 fn may_end_other_tasks(kind: &Kind) -> bool {
@@ -212,6 +219,9 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::PauseLimit(pause)) => limits::pause_limit::step(view, now, pause),
         Some(Kind::DiscardValues(discard)) if view.has(version::VALUE_REPAIR) => {
             return maintenance::lost_values::apply(store, &discard);
+        }
+        Some(Kind::UndoClaim(undo)) if view.has(version::UNRECEIVED_CLAIMS) => {
+            return tasks::unreceived_claims::apply(store, now, undo);
         }
         kind => plan_gated(view, now, kind, &mut operations),
     };

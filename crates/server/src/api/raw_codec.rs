@@ -12,6 +12,8 @@ use prost::Message;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Request, Response, Status};
 
+use super::convert::response_limit;
+
 /// The future result of a call.
 pub type CallFuture<T> = BoxFuture<'static, Result<Response<T>, Status>>;
 
@@ -34,15 +36,16 @@ pub enum CallHandler<S> {
 
 /// Encodes a message through a trait object.
 pub trait WriteMessage {
-    /// Appends the encoded message.
-    fn write(&self, buf: &mut EncodeBuf<'_>) -> Result<(), Status>;
+    /// Appends the encoded message for a gRPC client, which may limit its size.
+    fn write(&mut self, buf: &mut EncodeBuf<'_>) -> Result<(), Status>;
 
     /// The encoded message.
     fn to_bytes(&self) -> Bytes;
 }
 
-impl<M: Message> WriteMessage for M {
-    fn write(&self, buf: &mut EncodeBuf<'_>) -> Result<(), Status> {
+impl<M: Message + 'static> WriteMessage for M {
+    fn write(&mut self, buf: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        response_limit::fit(self);
         let written = self.encode(buf);
         written.map_err(|error| Status::internal(error.to_string()))
     }
@@ -99,7 +102,7 @@ impl Encoder for RawCodec {
     type Item = Reply;
     type Error = Status;
 
-    fn encode(&mut self, reply: Reply, buf: &mut EncodeBuf<'_>) -> Result<(), Status> {
+    fn encode(&mut self, mut reply: Reply, buf: &mut EncodeBuf<'_>) -> Result<(), Status> {
         reply.write(buf)
     }
 }

@@ -189,7 +189,8 @@ pub async fn cancel(
 /// Requeue all tasks that match a filter
 ///
 /// The tasks become claimable immediately, and their failure counts are reset. Without --new-state, only dead and
-/// in-flight tasks are requeued, and scheduled or retrying ones if --status names them.
+/// in-flight tasks are requeued, and scheduled or retrying ones if --status names them. Tasks that their timeout moved
+/// while they waited return to their earlier state if --state names their current one.
 #[derive(Debug, Args)]
 pub struct RequeueTasks {
     #[command(flatten)]

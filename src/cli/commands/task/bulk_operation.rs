@@ -72,7 +72,7 @@ macro_rules! answers {
 
 answers!(
     CancelTasksResponse,
-    RequeueTasksResponse,
+    RequeueTasksResponse with skipped,
     UpdateTasksResponse with skipped
 );
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use corndogs_console::CommandError;
-use corndogs_console::escape::escape_name;
+use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::notice::print_note;
 
 use super::list_and_history::fetch_task_page;
@@ -17,8 +17,8 @@ use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::terminal::is_terminal;
 use crate::cli::output::text_format::format_task;
 use crate::proto::v1alpha1::{
-    BulkTarget, GetTaskStateByIdRequest, ListTasksRequest, ListedTask, RequeueTasksRequest,
-    RequeueTasksResponse, TaskFilter,
+    BulkTarget, GetTaskRequest, GetTaskStateByIdRequest, ListTasksRequest, ListedTask,
+    RequeueTasksRequest, RequeueTasksResponse, TaskFilter,
 };
 
 /// Run a scheduled task now, ahead of its time
@@ -45,7 +45,7 @@ impl RunTaskNow {
 ///
 /// The task becomes claimable immediately, and its count of failed attempts is reset. To requeue many tasks, pass --all
 /// and the filters of `task requeue-many` instead of a UUID. A scheduled task starts early if you pass its UUID, but
-/// --all skips it by default.
+/// --all skips it by default. A task that its timeout moved while it waited returns to its earlier state.
 #[derive(Debug, Args)]
 pub struct RequeueTask {
     #[command(flatten)]
@@ -99,7 +99,8 @@ impl RequeueTask {
             }
         }
         let starts_early = is_scheduled(&listed);
-        let request = build_request(listed, self.include_in_flight || self.dry_run);
+        let moves_back = listed.status == "waiting" && is_displaced(client, &uuid).await?;
+        let request = build_request(listed, self.include_in_flight || self.dry_run, moves_back);
         let mut request = request.map_err(CommandError::Failed)?;
         let mut dropped = None;
         if let Some(step) = self.from_step {
@@ -112,7 +113,14 @@ impl RequeueTask {
         }
 
         let response = self.client.mutate(request, TaskService::requeue_tasks);
-        if response.await?.changed == 0 {
+        let response = response.await?;
+        if let Some(reason) = response.skipped.keys().next() {
+            return Err(CommandError::Failed(format!(
+                "the task was not requeued: {}\nhint: use `corndogs task update {uuid} --new-state STATE`",
+                escape_control(reason)
+            )));
+        }
+        if response.changed == 0 {
             return Err(explain_unchanged(client, uuid).await);
         }
         if starts_early && self.as_retry {
@@ -148,10 +156,23 @@ fn is_scheduled(listed: &ListedTask) -> bool {
     }
 }
 
+/// Whether the server reports that a waiting task has left its state for one that no worker claims from.
+async fn is_displaced(client: &ClientFlags, uuid: &str) -> Result<bool, CommandError> {
+    let request = GetTaskRequest {
+        uuid: uuid.to_owned(),
+        explain: true,
+        ..GetTaskRequest::default()
+    };
+    let waiting = client.read(request, TaskService::get_task).await?.waiting;
+    let mut reasons = waiting.iter().flat_map(|waiting| &waiting.reasons);
+    Ok(reasons.any(|reason| reason.kind == "displaced"))
+}
+
 /// Builds the request for the task as it was listed, or explains why it cannot be requeued.
 fn build_request(
     listed: ListedTask,
     include_in_flight: bool,
+    moves_back: bool,
 ) -> Result<RequeueTasksRequest, String> {
     let task = listed.task.ok_or("no task has that uuid")?;
     if listed.is_archived {
@@ -164,7 +185,7 @@ fn build_request(
         return Err("a worker is processing the task\nhint: to take it from that worker, add --include-in-flight".to_owned());
     }
     let mut request = RequeueTasksRequest::default();
-    if !listed.is_in_flight && task.current_state != DEAD {
+    if !listed.is_in_flight && task.current_state != DEAD && !moves_back {
         // Without a new state, the server leaves delayed tasks alone.
         request.new_state.clone_from(&task.current_state);
         request.auto_target_state = task.auto_target_state;

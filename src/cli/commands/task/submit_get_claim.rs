@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use corndogs_console::CommandError;
-use corndogs_console::escape::escape_control;
-use corndogs_console::escape::shell_quote;
+use corndogs_console::escape::{escape_control, escape_name, shell_quote};
 use corndogs_console::notice::{print_note, print_warnings};
 
 use super::lookup::TaskLookup;
@@ -30,9 +29,10 @@ pub fn format_optional_task(task: Option<&Task>) -> String {
     task.map(text_format::format_task).unwrap_or_default()
 }
 
-/// Whether a submit returned an existing task with the same unique key but a different payload.
+/// Whether a submit returned an existing task with the same unique key but a different payload. A large response omits
+/// its payloads.
 pub fn is_other_task(asked: &SubmitTaskRequest, made: &Task) -> bool {
-    !asked.unique_key.is_empty() && asked.payload != made.payload
+    !asked.unique_key.is_empty() && !made.payload.is_empty() && asked.payload != made.payload
 }
 
 /// Submit a task to a queue
@@ -76,6 +76,17 @@ _ => Err(CommandError::Usage(
 }
 }
 
+/// The timeout may be the queue's or the server's default, so only the response shows that it is running.
+fn hint_if_expiring(task: &Task) {
+    if task.timeout > 0 && task.attempt == 0 {
+        print_note(&format!(
+            "unless a worker claims the task within {} s, it moves to the state {}; to limit only the lease, use --claim-timeout, with --timeout -1",
+            task.timeout,
+            escape_name(&task.auto_target_state)
+        ));
+    }
+}
+
 impl SubmitTask {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         let is_bare = !self.submit.has_payload();
@@ -101,6 +112,9 @@ impl SubmitTask {
             .mutate(request, TaskService::submit_task)
             .await?;
         print_warnings(&response.warnings);
+        if let Some(task) = response.task.as_ref().filter(|_| !response.existing) {
+            hint_if_expiring(task);
+        }
         if let (Some(limit), Some(task)) = (self.wait.wait, &response.task) {
             if response.existing && !response.warnings.is_empty() && !replaces {
                 return Err(CommandError::Failed(format!(

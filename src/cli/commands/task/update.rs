@@ -34,7 +34,8 @@ pub struct UpdateTask {
     /// New state.
     #[arg(long, value_name = "STATE", default_value_t, hide_default_value = true)]
     new_state: String,
-    /// State that the next claim moves the task to [default: the new state with the suffix -working].
+    /// State that the next claim moves the task to [default: the new state with the suffix -working]. For a task that
+    /// stays running, the state that it returns to [default: unchanged].
     #[arg(long, value_name = "STATE", default_value_t, hide_default_value = true)]
     auto_target_state: String,
     /// New timeout: seconds, or a duration such as 10m. 0 or a negative value means no timeout.

@@ -352,6 +352,7 @@ impl CorndogsService for FakeServer {
             matched,
             changed,
             next_page_token,
+            ..RequeueTasksResponse::default()
         }))
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use super::proposal::{Proposal, reject_all};
+use super::proposal::{Proposal, late_callback, reject_all};
 use super::proposer::{Proposer, timeout_error};
 use crate::background;
 use crate::clock;
@@ -186,13 +186,14 @@ impl LeaderStream {
     ) -> bool {
         let commands = concat_commands(&batch);
         let count = batch.iter().map(|proposal| proposal.count).sum();
+        let late = late_callback(&batch);
         let answer = proposer.outcome_callback(batch);
         let done = Box::new(move |result| {
             drop(room);
             answer(result);
         });
         let batches = proposer.raft().batches();
-        let Some(origin) = batches.register(self.leader, self.number, count, done) else {
+        let Some(origin) = batches.register(self.leader, self.number, count, (done, late)) else {
             return false;
         };
         let request = forward_request(origin, commands, self.leader.term);

@@ -27,6 +27,7 @@
 //! diverged state, or can't write a checkpoint to its disk. A command whose caller has stopped waiting is dropped,
 //! unless it is already in flight.
 
+mod claim_watch;
 mod follower_wait;
 mod forwarder;
 mod group_commit;
@@ -34,6 +35,7 @@ mod orderer;
 mod pacing;
 mod proposal;
 mod proposer;
+mod unreceived_claims;
 
 use std::sync::Arc;
 
@@ -42,8 +44,10 @@ use crate::clock::Clock;
 use crate::node::health::HealthState;
 use crate::raft::Raft;
 use crate::raft::network::peers::Peers;
+pub use claim_watch::ClaimWatch;
 pub use orderer::WakeClaims;
 pub use proposer::{Proposer, leader_timeout};
+pub use unreceived_claims::ClaimWatcher;
 
 /// Starts the orderer and the forwarder.
 pub fn start(

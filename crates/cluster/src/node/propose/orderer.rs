@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use super::follower_wait::{EntryItem, FollowerWait};
 use super::group_commit::{ExpectedClients, drain_available, gather};
 use super::pacing::Pacing;
-use super::proposal::{OrdererInput, Proposal, reject_all};
+use super::proposal::{OrdererInput, Proposal, late_callback, reject_all};
 use super::proposer::{MAX_WAITING, Proposer, leader_timeout, timeout_error};
 use crate::clock::{self, Clock};
 use crate::node::error::NodeError;
@@ -297,13 +297,14 @@ impl PendingEntry {
             .map(|proposal| proposal.commands.clone())
             .collect();
         let count = proposals.iter().map(|proposal| proposal.count).sum();
+        let late = late_callback(&proposals);
         let done = proposer.outcome_callback(proposals);
         let batches = proposer.raft().batches();
         let leader = LeaderId {
             term: self.term,
             node_id: proposer.raft().me(),
         };
-        if let Some(origin) = batches.register(leader, LOCAL_ROUTE, count, done) {
+        if let Some(origin) = batches.register(leader, LOCAL_ROUTE, count, (done, late)) {
             self.own.push(origin.batch);
             self.commands.extend(commands);
             self.origins.push(origin);

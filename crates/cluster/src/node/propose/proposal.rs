@@ -7,11 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
+use super::claim_watch::ClaimWatch;
 use super::follower_wait::EntryItem;
 use crate::node::error::NodeError;
 use crate::proto::durable::{self, command::Kind};
 use crate::queue::Outcome;
 use crate::raft::network::host::ForwardedBatch;
+use crate::raft::pending_batches::LateCallback;
 
 /// The maximum total size of queued and in-flight commands. Further commands are rejected.
 const MAX_IN_FLIGHT_BYTES: usize = 256 << 20;
@@ -31,6 +33,8 @@ pub struct Proposal {
     pub deadline: Duration,
     pub in_flight: BytesInFlight,
     pub answer: OutcomeSender,
+    /// Set for a unary claim, which is the only command of its proposal.
+    pub watch: Option<Arc<ClaimWatch>>,
 }
 
 /// Sends the outcomes of a proposal to its caller.
@@ -60,6 +64,9 @@ impl Proposal {
 
     /// Takes the commands' outcomes, and sends them to the caller.
     pub fn respond(self, outcomes: &mut impl Iterator<Item = Outcome>) {
+        let mut outcomes = outcomes.inspect(|outcome| {
+            self.watch.iter().for_each(|watch| watch.record(outcome));
+        });
         // The caller may have stopped waiting. The outcomes remain in effect regardless.
         match self.answer {
             OutcomeSender::One(answer) => {
@@ -81,6 +88,25 @@ impl Proposal {
             OutcomeSender::Several(answer) => drop(answer.send(Err(error))),
         }
     }
+}
+
+/// Builds the callback that shows a batch's outcomes to its claims' watches, if it is applied after it has failed.
+pub fn late_callback(proposals: &[Proposal]) -> Option<LateCallback> {
+    let (mut watches, mut position) = (Vec::new(), 0);
+    for proposal in proposals {
+        watches.extend(proposal.watch.clone().map(|watch| (position, watch)));
+        position += proposal.count as usize;
+    }
+    if watches.is_empty() {
+        return None;
+    }
+    Some(Box::new(move |outcomes| {
+        for (position, watch) in watches {
+            outcomes
+                .get(position)
+                .inspect(|outcome| watch.record(outcome));
+        }
+    }))
 }
 
 /// A command's share of the bytes in flight; released when dropped.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
+use super::claim_watch::ClaimWatch;
 use super::proposal::{
     BytesInFlight, OrdererInput, OutcomeSender, Proposal, estimated_extra_bytes, overloaded_error,
     reject_all, reserve_bytes,
@@ -64,10 +65,19 @@ impl Proposer {
         &self,
         command: &durable::Command,
     ) -> impl Future<Output = Result<Outcome, NodeError>> + use<> {
+        self.propose_watched(command, None)
+    }
+
+    /// Like [`Proposer::propose`], and shows the outcome of a claim to `watch`, even if nobody waits for it any more.
+    pub fn propose_watched(
+        &self,
+        command: &durable::Command,
+        watch: Option<Arc<ClaimWatch>>,
+    ) -> impl Future<Output = Result<Outcome, NodeError>> + use<> {
         let (answer, outcome) = oneshot::channel();
         let encoded = Commands::encode_one(command);
         let commands = std::slice::from_ref(command);
-        let admitted = self.admit(encoded, commands, OutcomeSender::One(answer));
+        let admitted = self.admit(encoded, commands, OutcomeSender::One(answer), watch);
         async {
             admitted?;
             outcome.await.unwrap_or_else(|_| Err(stopped_error()))
@@ -85,7 +95,7 @@ impl Proposer {
     ) -> impl Future<Output = Result<Vec<Outcome>, NodeError>> + use<> {
         let (answer, outcomes) = oneshot::channel();
         let encoded = Commands::encode_all(commands);
-        let admitted = self.admit(encoded, commands, OutcomeSender::Several(answer));
+        let admitted = self.admit(encoded, commands, OutcomeSender::Several(answer), None);
         async {
             admitted?;
             outcomes.await.unwrap_or_else(|_| Err(stopped_error()))
@@ -97,6 +107,7 @@ impl Proposer {
         encoded: Bytes,
         commands: &[durable::Command],
         answer: OutcomeSender,
+        watch: Option<Arc<ClaimWatch>>,
     ) -> Result<(), NodeError> {
         let claimed: usize = commands.iter().map(estimated_extra_bytes).sum();
         let in_flight = reserve_bytes(&self.in_flight, encoded.len() + claimed)?;
@@ -107,6 +118,7 @@ impl Proposer {
             deadline: clock::monotonic() + leader_timeout(&self.raft),
             in_flight,
             answer,
+            watch,
         });
         Ok(())
     }

@@ -130,6 +130,7 @@ impl Delegations {
             });
             let release = Release {
                 target,
+                is_undelivered: true,
                 ..Release::default()
             };
             command(fenced(session, fence, Action::Release(release)))

@@ -207,6 +207,15 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// The tasks in the outcome of a claim.
+    pub fn claimed_tasks(&self) -> &[TaskRow] {
+        match self {
+            Self::Task(task) => task.as_slice(),
+            Self::Tasks(tasks) => tasks,
+            _ => &[],
+        }
+    }
+
     /// Adds the skipped tasks to the outcome of a bulk operation.
     #[must_use]
     pub fn with_skipped(self, skipped: BTreeMap<i32, u64>) -> Self {
@@ -617,6 +626,16 @@ pub enum Rejection {
         needed: u64,
         /// The limit.
         max_bytes: u64,
+    },
+    /// An update would leave a task waiting in a working state.
+    #[error(
+        "task {uuid} is no longer held in the state {state:?}, so a worker must drop it; to make it wait in that state, set current_state to its current state"
+    )]
+    LateCheckpoint {
+        /// The task.
+        uuid: Uuid,
+        /// The working state.
+        state: Name,
     },
     /// A command that this version can't decode, because it is newer or corrupt. This variant is never encoded, so it
     /// must remain the last one: bincode numbers only the variants that are encoded.

@@ -61,7 +61,14 @@ pub(crate) fn expire(view: &impl View, now: Now, before: Arc<Task>) -> Change {
         max_attempts: before.max_lost_attempts(),
         ..RetryPolicy::of(&before)
     };
-    let mut after = to_released_by(now, &before, TransitionKind::TimedOut, &retry, &policy);
+    let mut after = to_released_by(
+        view,
+        now,
+        &before,
+        TransitionKind::TimedOut,
+        &retry,
+        &policy,
+    );
     // A worker that was shutting down has been killed by its supervisor.
     let is_crash = before.extras.stopping_attempt != before.attempt;
     (lost.attempt, lost.crashes) = (before.attempt, lost.crashes.saturating_add(is_crash.into()));

@@ -127,7 +127,7 @@ fn timeout_changes(
         .expires_at_ns()
         .is_some_and(|at_ns| at_ns < at_time_ns);
     Vec::from_iter((is_over || !before.is_delayed).then(|| {
-        let mut after = to_timed_out(now, &before, uses_up_timeout);
+        let mut after = to_timed_out(view, now, &before, uses_up_timeout);
         // A task that was claimed from `dead` for inspection has not failed again, and keeps its error.
         let has_failed = after.extras.failures > before.extras.failures;
         if has_failed && view.has(version::FAILURE_CAUSES) {
@@ -139,10 +139,20 @@ fn timeout_changes(
 }
 
 /// The row after its timeout. A lease that timed out counts as a failure, so the task's backoff applies.
-fn to_timed_out(now: Now, before: &Task, uses_up_timeout: bool) -> Task {
-    let mut after = to_released(now, before, TransitionKind::TimedOut, &Retry::ByBackoff);
+fn to_timed_out(view: &impl View, now: Now, before: &Task, uses_up_timeout: bool) -> Task {
+    let mut after = to_released(
+        view,
+        now,
+        before,
+        TransitionKind::TimedOut,
+        &Retry::ByBackoff,
+    );
     if uses_up_timeout {
         after.given_timeout_s = 0;
+        // The original only swaps the states.
+        if !after.is_dead() {
+            after.current_state = before.auto_target_state.clone();
+        }
     }
     after
 }

@@ -12,6 +12,7 @@ pub mod notices;
 pub mod prefetch;
 pub mod release;
 pub(super) mod requeue;
+pub mod return_state;
 pub(crate) mod skipped;
 pub(super) mod stored_outcome;
 pub(crate) mod suspects;

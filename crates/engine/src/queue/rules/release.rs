@@ -2,7 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{backoff, transition};
+use super::{backoff, return_state, transition};
 use crate::now::Now;
 use crate::queue::base::interned_names;
 use crate::queue::limits::consumption;
@@ -83,19 +83,26 @@ pub fn worker_id<const N: usize>(names: [&str; N]) -> u64 {
 /// but no timeout is running.
 ///
 /// A waiting task that times out moves to its auto target state. A task that was claimed from `dead` returns there.
-pub(crate) fn to_released(now: Now, before: &Task, kind: TransitionKind, retry: &Retry) -> Task {
-    to_released_by(now, before, kind, retry, &RetryPolicy::of(before))
+pub(crate) fn to_released(
+    view: &impl View,
+    now: Now,
+    before: &Task,
+    kind: TransitionKind,
+    retry: &Retry,
+) -> Task {
+    to_released_by(view, now, before, kind, retry, &RetryPolicy::of(before))
 }
 
 /// Like [`to_released`], with a policy in place of the task's own.
 pub(crate) fn to_released_by(
+    view: &impl View,
     now: Now,
     before: &Task,
     kind: TransitionKind,
     retry: &Retry,
     policy: &RetryPolicy,
 ) -> Task {
-    let back = before.auto_target_state.clone();
+    let back = return_state::after_timeout(view, before);
     let is_failure = before.is_in_flight() && back != interned_names::dead();
     let counts = is_failure && !matches!(retry, Retry::Untried(_) | Retry::Immediately);
     let failures = before.extras.failures.saturating_add(counts.into());
@@ -142,7 +149,13 @@ pub(crate) fn to_released_by(
 
 /// Returns the row after a lease whose handler never began. The attempt costs nothing, and the task can still expire.
 pub(crate) fn to_unstarted(view: &impl View, now: Now, before: &Task) -> Task {
-    let mut after = to_released(now, before, TransitionKind::Released, &Retry::Immediately);
+    let mut after = to_released(
+        view,
+        now,
+        before,
+        TransitionKind::Released,
+        &Retry::Immediately,
+    );
     after.extras = consumption::with_used_costs(&after.extras, zero_usage(before).collect());
     after.extras.edit(|extras| {
         if extras.unstarted_attempts == before.attempt - 1 && extras.start_by.is_some() {

@@ -1,6 +1,6 @@
 //! Builds the row of a task that is requeued.
 
-use super::transition;
+use super::{return_state, transition};
 use crate::now::Now;
 use crate::proto::durable;
 use crate::queue::base::interned_names;
@@ -35,7 +35,13 @@ pub(crate) fn to_requeued(
             before.current_state.clone(),
             before.auto_target_state.clone(),
         ),
-        "" => states_before_claim(before)?,
+        "" if !view.has(version::RETURN_STATES) => states_before_claim(before)?,
+        "" if before.is_dead() => return_state::expected(view, before)?,
+        "" if before.is_in_flight() => (
+            return_state::after_timeout(view, before),
+            before.current_state.clone(),
+        ),
+        "" => return None,
         new_state => (state(new_state), state(&requeue.auto_target_state)),
     };
     let mut after = Task {
@@ -64,11 +70,12 @@ pub(crate) fn to_requeued(
         ..*before
     };
     after.reset_failures();
+    return_state::keep(view, before, &mut after);
     Some(after)
 }
 
 /// Returns the state and auto target state that a dead or in-flight task had when it was claimed, or `None` if there is
-/// no state to return to.
+/// no state to return to. Only cluster versions before 9 use this.
 fn states_before_claim(before: &Task) -> Option<(Name, Name)> {
     let dead = interned_names::dead();
     let back = before.auto_target_state.clone();

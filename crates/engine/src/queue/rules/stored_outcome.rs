@@ -85,7 +85,7 @@ pub(super) fn encode(
 }
 
 /// Returns the outcome that was encoded for the same request.
-pub(super) fn decode(row: &ExpiringRow, request: &[Bytes]) -> Result<Outcome, StoreError> {
+pub(crate) fn decode(row: &ExpiringRow, request: &[Bytes]) -> Result<Outcome, StoreError> {
     let [EXTENSION_MARKER, value @ ..] = &row.value[..] else {
         return encoding::decode(WHAT, &row.value);
     };

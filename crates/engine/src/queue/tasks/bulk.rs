@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::{moves, reschedule};
+use super::{bulk_requeue, moves, reschedule};
 use crate::now::Now;
 use crate::proto::durable::{self, BulkCursor, SkipReason, WriteRecords, bulk::Act};
 use crate::queue::base::outcome::BulkProgress;
@@ -17,12 +17,13 @@ use crate::queue::handlers::holds;
 use crate::queue::limits::byte_limit;
 use crate::queue::maintenance::{delayed, lost_values};
 use crate::queue::rules::cancellation::{self, CancelOptions};
-use crate::queue::rules::requeue::to_requeued;
-use crate::queue::rules::{declined, late_cancellation, notices, transition, unique_keys};
+use crate::queue::rules::{
+    declined, late_cancellation, notices, return_state, transition, unique_keys,
+};
 use crate::queue::steps::children::ChildOperation;
 use crate::queue::steps::recovery;
 use crate::queue::{Outcome, Rejection};
-use crate::store::rows::{CachedHash, Direction, Name, Statuses, Task, TransitionKind};
+use crate::store::rows::{CachedHash, Direction, Name, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -70,7 +71,7 @@ pub(crate) fn step(
         if task.is_in_flight() && matches!(act, Act::Change(change) if relocates(view, change)) {
             found.skip(SkipReason::Running);
         } else if is_included {
-            match plan_change(view, now, &bulk, act, task, found)? {
+            match plan_change(view, now, (&bulk, &filter), act, task, found)? {
                 Ok(change) => found.changes.extend(change),
                 Err(holder) => found.notes.extend(annotate_key_conflict(task, holder)),
             }
@@ -244,15 +245,6 @@ fn from_step(act: &Act) -> Option<&str> {
     }
 }
 
-/// Whether the task has a due time, and the filter names its status. A filter for all live tasks names none, so that it
-/// doesn't run scheduled tasks early.
-fn names_delay(bulk: &durable::Bulk, task: &Task) -> bool {
-    let named = Statuses(bulk.filter.as_ref().map_or(0, |filter| filter.statuses));
-    let status = task.status(false);
-    let is_selective = !Statuses::LIVE.iter().all(|live| named.contains(live));
-    is_selective && named.contains(status) && Statuses::TIMED.contains(status)
-}
-
 fn parse_cursor(cursor: Option<&BulkCursor>) -> Result<Option<(Uuid, u64)>, Rejection> {
     let cursor = cursor.map(|cursor| Ok((parse_uuid(&cursor.uuid)?, cursor.before_seq)));
     cursor.transpose()
@@ -263,7 +255,7 @@ fn parse_cursor(cursor: Option<&BulkCursor>) -> Result<Option<(Uuid, u64)>, Reje
 fn plan_change(
     view: &impl View,
     now: Now,
-    bulk: &durable::Bulk,
+    (bulk, filter): (&durable::Bulk, &durable::Filter),
     act: &Act,
     before: &Arc<Task>,
     found: &mut Matches,
@@ -286,22 +278,26 @@ fn plan_change(
             };
             return Ok(Ok(cancellation::cancel(view, before.clone(), options)));
         }
-        Act::Requeue(requeue) if requeue.new_state.is_empty() && names_delay(bulk, before) => {
-            let in_place = durable::Requeue {
-                new_state: before.current_state.to_string(),
-                auto_target_state: before.auto_target_state.to_string(),
-                ..durable::Requeue::default()
-            };
-            to_requeued(view, now, &in_place, before)
+        Act::Requeue(requeue) => {
+            let after = bulk_requeue::plan(view, now, (filter, requeue), before);
+            after
+                .inspect_err(|reason| found.skip(*reason))
+                .ok()
+                .flatten()
         }
-        Act::Requeue(requeue) => to_requeued(view, now, requeue, before),
         Act::Change(change) => {
             let written = change.payload.as_ref().map_or(0, bytes::Bytes::len);
             found.budget.charge_bytes(written);
-            let after = lost_values::keep_dead_without_payload(
+            let mut after = lost_values::keep_dead_without_payload(
                 before,
                 to_updated(view, now, change, before),
             );
+            let selected = (&*filter.current_state, filter.attempt);
+            if return_state::is_late_checkpoint(view, (before, &after), selected) {
+                found.skip(SkipReason::LateCheckpoint);
+                return Ok(Ok(None));
+            }
+            return_state::keep(view, before, &mut after);
             let after = declined::reset_if_corrected(before, after, now);
             let after = relocate(view, now, change, after, found)?;
             after.inspect_err(|reason| found.skip(*reason)).ok()

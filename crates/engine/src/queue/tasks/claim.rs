@@ -12,7 +12,7 @@ use crate::queue::limits::fair_queues::{self, Selection};
 use crate::queue::limits::queue_weights::QueueWeights;
 use crate::queue::limits::{consumption, oversized, queue_limits};
 use crate::queue::maintenance::start_deadline;
-use crate::queue::rules::{declined, skipped, suspects, transition};
+use crate::queue::rules::{declined, return_state, skipped, suspects, transition};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{CachedHash, Name, SharedExtras, Task};
 use crate::store::{Change, StoreError, View, ViewMut};
@@ -41,10 +41,11 @@ pub(super) struct Lease {
 impl Lease {
     pub fn new(view: &impl View, now: Now, claim: &Claim, task: Arc<Task>) -> Self {
         let (before, end_of_delay) = declined::end_delay(task);
-        let after = Arc::new(to_claimed(view, now, claim, &before));
+        let mut after = to_claimed(view, now, claim, &before);
+        return_state::keep(view, &before, &mut after);
         Self {
             before,
-            after,
+            after: Arc::new(after),
             end_of_delay,
         }
     }
@@ -196,7 +197,7 @@ fn claimed_extras(view: &impl View, claim: &Claim, before: &Task) -> SharedExtra
         && before.max_attempts > 0
         && (0..MAX_LOSS_REPORTS).contains(&(extras.failures - (before.max_attempts - 1)));
     extras.edit(|extras| {
-        extras.reports_loss = reports_loss;
+        (extras.reports_loss, extras.claim_retries) = (reports_loss, 0);
         if *extras.session != *claim.session {
             extras.session = interned_names::worker(&extras.session, &claim.session);
         }

@@ -20,7 +20,7 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
         Lookup::Refused(refusal) => return Ok(reject(refusal)),
     };
     let report = reports::of(view, extend.target.as_ref());
-    if report.is_some() && !before.is_in_flight() {
+    if !before.is_in_flight() && (report.is_some() || is_late(view, &extend, &before)) {
         return Ok((Outcome::Task(None), Vec::new()));
     }
     let is_heartbeat = !extend.only_handler || !view.has(version::HANDLER_REPORTS);
@@ -37,6 +37,14 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
         true => (outcome, vec![Change::Replace { before, after }]),
         false => (outcome, vec![Change::Amend { before, after }]),
     })
+}
+
+/// Whether this is the heartbeat of a lease that has ended. It must not start a timeout, which would move the waiting task to
+/// its working state. Only a caller that names the task's state, and no attempt, means that.
+fn is_late(view: &impl View, extend: &Extend, task: &Task) -> bool {
+    let mut target = extend.target.iter();
+    let is_workers = target.any(|target| target.attempt > 0 || target.current_state.is_empty());
+    is_workers && task.attempt > 0 && task.timeout_s == 0 && view.has(version::RETURN_STATES)
 }
 
 fn to_extended(view: &impl View, now: Now, extend: Extend, before: &Task) -> Task {

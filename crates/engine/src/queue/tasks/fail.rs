@@ -36,7 +36,7 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
     };
     let policy = retry_policy(view, &before, &fail);
     let after = match fail.retry_at_ns {
-        0 => to_released_by(now, &before, TransitionKind::Failed, &retry, &policy),
+        0 => to_released_by(view, now, &before, TransitionKind::Failed, &retry, &policy),
         due_ns => to_requested_retry(view, now, &before, due_ns),
     };
     let mut after = with_error(after, &fail.message);
@@ -88,6 +88,7 @@ fn to_requested_retry(view: &impl View, now: Now, before: &Task, due_ns: i64) ->
         max_attempts: 0,
     };
     let mut after = to_released_by(
+        view,
         now,
         before,
         TransitionKind::Failed,

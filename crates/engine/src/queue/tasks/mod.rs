@@ -1,6 +1,7 @@
 //! Commands that submit, claim, change and finish tasks.
 
 pub(super) mod bulk;
+mod bulk_requeue;
 pub(super) mod cancel;
 pub(super) mod claim;
 pub(super) mod claim_tasks;
@@ -19,4 +20,5 @@ pub(super) mod submit_planner;
 pub(super) mod submit_tasks;
 pub(super) mod suspend;
 pub(super) mod take_over;
+pub(super) mod unreceived_claims;
 pub(super) mod update;

@@ -15,6 +15,7 @@ use crate::queue::rules::release::{Retry, to_released, to_unstarted, with_error,
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
+use crate::version;
 
 pub(crate) fn step(view: &impl View, now: Now, release: Release) -> Result<Step, StoreError> {
     let before = match find_unsuspended(view, release.target.as_ref())? {
@@ -50,9 +51,19 @@ pub(crate) fn step(view: &impl View, now: Now, release: Release) -> Result<Step,
 
 fn to_waiting(view: &impl View, now: Now, before: &Task, release: &Release) -> Task {
     if !release.has_begun {
-        return to_unstarted(view, now, before);
+        let mut after = to_unstarted(view, now, before);
+        if release.is_undelivered && view.has(version::RETURN_STATES) {
+            after.current_state = before.last_wait().1.clone();
+        }
+        return after;
     }
-    let mut after = to_released(now, before, TransitionKind::Released, &Retry::Immediately);
+    let mut after = to_released(
+        view,
+        now,
+        before,
+        TransitionKind::Released,
+        &Retry::Immediately,
+    );
     after.extras = consumption::with_used_costs(&after.extras, release.used.clone());
     reports::end_attempt(&mut after, release.target.as_ref());
     after

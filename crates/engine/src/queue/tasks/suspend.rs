@@ -234,6 +234,7 @@ fn release(
 ) -> Result<(), StoreError> {
     editor.task.extras = consumption::with_used_costs(&editor.task.extras, suspend.used.clone());
     editor.task = to_released(
+        view,
         editor.now,
         &editor.task,
         TransitionKind::Suspended,

@@ -9,7 +9,7 @@ use crate::queue::base::step::{Step, reject};
 use crate::queue::base::{interned_names, payloads};
 use crate::queue::handlers::reports;
 use crate::queue::maintenance::{delayed, lost_values};
-use crate::queue::rules::{declined, transition, unique_keys};
+use crate::queue::rules::{declined, return_state, transition, unique_keys};
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::{CachedHash, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
@@ -20,11 +20,25 @@ pub(crate) fn step(view: &impl View, now: Now, update: Update) -> Result<Step, S
         Lookup::Nothing => return Ok((Outcome::Task(None), Vec::new())),
         Lookup::Refused(refusal) => return Ok(reject(refusal)),
     };
-    let target = update.target.clone().filter(|_| before.reports_handler());
+    let (target, as_original) = (
+        update.target.clone().unwrap_or_default(),
+        update.as_original,
+    );
     let mut after =
         declined::reset_if_corrected(&before, to_updated(view, now, update, &before), now);
-    reports::end_attempt(&mut after, target.as_ref());
-    let after = lost_values::keep_dead_without_payload(&before, after);
+    reports::end_attempt(
+        &mut after,
+        Some(&target).filter(|_| before.reports_handler()),
+    );
+    let mut after = lost_values::keep_dead_without_payload(&before, after);
+    if !as_original {
+        let selected = (&*target.current_state, target.attempt);
+        if return_state::is_late_checkpoint(view, (&before, &after), selected) {
+            let (uuid, state) = (after.uuid, after.current_state);
+            return Ok(reject(Rejection::LateCheckpoint { uuid, state }));
+        }
+        return_state::keep(view, &before, &mut after);
+    }
     let (uuid, unique_key) = (after.uuid, after.extras.lost_key.clone());
     let after = match unique_keys::reclaim_key(view, after, &mut Vec::new())? {
         Ok(after) => Arc::new(after),

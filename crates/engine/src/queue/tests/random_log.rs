@@ -294,6 +294,7 @@ pub fn update() -> impl Strategy<Value = Update> {
     (names, timeout(), -1..2i64, payload()).prop_map(|(names, timeout_s, priority, payload)| {
         Update {
             times_out_waiting: names.2,
+            as_original: false,
             target: None,
             new_state: names.0,
             auto_target_state: names.1,

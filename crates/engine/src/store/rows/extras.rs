@@ -162,6 +162,10 @@ rare_fields! {
     Queued queued_ns: i64;
     /// The timestamp for which its worker last requested a delayed retry, nanoseconds since 1970.
     RetryAt retry_at_ns: i64;
+    /// The state and the working state that a requeue restores, if the auto target state no longer shows them.
+    ReturnStates return_states: Option<Box<(Name, Name)>>;
+    /// The retries of its current claim that may have received it.
+    ClaimRetries claim_retries: u64;
 }
 
 impl Extras {

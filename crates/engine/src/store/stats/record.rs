@@ -182,7 +182,7 @@ fn record_timeout(open: &mut OpenMinute, before: &Task, after: &Task) {
     if let Some(cell) = open.cell_mut(lane_of(before)) {
         cell.add(Event::TimedOut);
         // After a timeout, the task returns to its previous state unless it has no attempts left.
-        if after.current_state != before.auto_target_state {
+        if *after.current_state == *DEAD && after.current_state != before.auto_target_state {
             cell.add(Event::Dead);
         }
     }
@@ -197,7 +197,8 @@ fn record_timeout(open: &mut OpenMinute, before: &Task, after: &Task) {
 fn record_failure(open: &mut OpenMinute, before: &Task, after: &Task, now_ns: i64) {
     record_end(open, (before, after), now_ns, Some(Event::Failed));
     // After a failure, the task returns to its previous state unless it has no attempts left.
-    if after.current_state != before.auto_target_state
+    if *after.current_state == *DEAD
+        && after.current_state != before.auto_target_state
         && let Some(cell) = open.cell_mut(lane_of(before))
     {
         cell.add(Event::Dead);

@@ -92,6 +92,7 @@ pub fn translate_release(
             request.handler,
         )?),
         only_if_reserved: false,
+        is_undelivered: false,
         has_begun: request.has_begun,
         used: valid_usage(request.used, warnings),
         // Both enums use the same numbers.

@@ -142,6 +142,7 @@ impl Translator {
             priority: request.priority,
             payload: request.payload,
             times_out_waiting,
+            as_original: self.as_original,
         })
     }
 

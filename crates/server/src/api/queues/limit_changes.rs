@@ -15,7 +15,7 @@ use crate::api::convert::validate::{self, CheckResult, MAX_RETRY_S, invalid};
 use crate::api::request::authorization::OPERATE;
 use crate::api::request::backend::Backend;
 use crate::api::request::command_context::CommandContext;
-use crate::api::wire::status::{to_status, unexpected_outcome};
+use crate::api::wire::status::{after_change, to_status, unexpected_outcome};
 use crate::node::Node;
 use crate::proto::durable::{self, command::Kind};
 use crate::proto::v1alpha1 as api;
@@ -148,7 +148,7 @@ async fn execute_change(
         let limits: Vec<Arc<Limit>> = limit.filter(|_| is_known).cloned().into_iter().collect();
         Ok(limits_response(&limits))
     });
-    let shown = shown.map_err(to_status)?;
+    let shown = shown.map_err(after_change)?;
     Ok((shown, is_known.into()))
 }
 

@@ -17,7 +17,7 @@ use crate::api::convert::validate::{self, CheckResult, invalid};
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::request::command_context::CommandContext;
-use crate::api::wire::status::{to_status, unexpected_outcome};
+use crate::api::wire::status::{after_change, to_status, unexpected_outcome};
 use crate::now::Now;
 use crate::proto::durable::{self, command::Kind};
 use crate::proto::v1alpha1 as api;
@@ -47,7 +47,7 @@ pub async fn set(
     let outcome = backend.execute(Kind::SetQueue(change), terms).await?;
     let now = backend.node.clock().now();
     let current = |view: &dyn View| Ok(rate_limit::of(view, &queue));
-    let rate = requested.or(backend.node.read_local(current).map_err(to_status)?);
+    let rate = requested.or(backend.node.read_local(current).map_err(after_change)?);
     let settings = api::QueueSettings {
         rate_limit: rate_to_proto(rate),
         ..settings_from_outcome(&queue, outcome, now)?

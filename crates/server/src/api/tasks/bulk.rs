@@ -27,7 +27,7 @@ struct BulkResult {
     pub changed: i64,
     /// Where to continue; empty if no tasks are left.
     pub next_page_token: String,
-    /// How many could not be moved or rescheduled, by reason.
+    /// How many could not be changed, by reason.
     pub skipped: BTreeMap<String, i64>,
     /// How many were canceled without their notice.
     pub dropped_notices: i64,
@@ -51,7 +51,7 @@ macro_rules! answers {
 
 answers!(
     CancelTasksResponse with dropped_notices,
-    RequeueTasksResponse,
+    RequeueTasksResponse with skipped,
     UpdateTasksResponse with skipped
 );
 
@@ -147,6 +147,13 @@ fn describe_skipped((reason, tasks): (i32, u64)) -> Option<(String, i64)> {
         SkipReason::QueueFull => "the target queue is full",
         SkipReason::CostTooHigh => "the cost exceeds a limit of the target queue",
         SkipReason::RunCanceled => "the run is canceled",
+        SkipReason::NoReturnState => "no state to return to; specify a new state",
+        SkipReason::Displaced => {
+            "moved out of their state while waiting; select them by uuid or current state to move them back"
+        }
+        SkipReason::LateCheckpoint => {
+            "no longer held in that working state; select them by current state to make them wait there"
+        }
         SkipReason::NoticeDropped => return None,
     };
     Some((phrase.to_owned(), saturating_i64(tasks)))

@@ -22,7 +22,7 @@ use crate::api::request::idempotency::IdempotentRequest;
 use crate::api::request::origin::CallOrigin;
 use crate::api::wire::deadline::max_wait;
 use crate::api::wire::status::{to_status, unexpected_outcome};
-use crate::node::{DeliveryPermit, WaitTime};
+use crate::node::{ClaimCall, DeliveryPermit};
 use crate::proto::durable::{Claim, ClaimTasks, command::Kind};
 use crate::proto::v1alpha1::*;
 use crate::queue::Outcome;
@@ -101,7 +101,8 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
 ) -> Result<Response<(T, Vec<String>)>, Status> {
     let (metadata, extensions, request) = request.into_parts();
     let origin = CallOrigin::new(metadata, &extensions);
-    let (waited, deliveries) = (WaitTime::default(), OnceLock::new());
+    let (claim_call, deliveries) = (ClaimCall::default(), OnceLock::new());
+    let waited = &claim_call.waited;
     let work = pin!(async {
         let pass = call.authorize(&origin, &request).await?;
         let key = call.command_context(&origin, &pass, &request)?.key;
@@ -118,11 +119,11 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
         let queues: Vec<String> = queues_of(claim).cloned().collect();
 
         let wait = max_wait(wait_ms, &origin.metadata);
-        let claimed = backend.node.claim(command, key, wait, &waited);
+        let claimed = backend.node.claim(command, key, wait, &claim_call);
         let claimed = match &asked {
             Some(asked) => {
                 let permits = &backend.permits;
-                let permitted = permits.while_authorized(&origin, asked, &waited, claimed);
+                let permitted = permits.while_authorized(&origin, asked, waited, claimed);
                 permitted.await
             }
             None => Some(claimed.await),
@@ -141,7 +142,8 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
         };
         Ok((answer(outcome)?, capabilities))
     });
-    let mut response = call.run(&origin.metadata, &waited, work).await?;
+    let mut response = call.run(&origin.metadata, waited, work).await?;
+    claim_call.mark_delivered();
     if let Some(Some(deliveries)) = deliveries.get() {
         response.extensions_mut().insert(deliveries.clone());
     }

@@ -10,6 +10,7 @@ use crate::api::request::authorization::READ;
 use crate::now::Now;
 use crate::proto::v1alpha1::{LimitUse, PausedFunction, QueueSettings, WaitReason, Waiting};
 use crate::queue::read::wait_reasons::{self, HungHandler, MAX_COUNTED_AHEAD, WaitReasons};
+use crate::queue::rules::return_state::{self, Displaced};
 use crate::queue::steps::rows::awaited;
 use crate::store::keyed_limits::Limit;
 use crate::store::rows::{Delay, OpenWait, Status, Task, TaskCondition, group_key};
@@ -157,6 +158,7 @@ fn claim_reasons(
     if facts.claims_in_last_hour == 0 {
         let text = "no worker has claimed a task in this queue and state in the last hour";
         reasons.push(reason("unclaimed", text));
+        reasons.extend(return_state::displaced(view, task).map(displacement));
     }
     if reasons.is_empty() {
         let text = match settings.fair {
@@ -166,6 +168,21 @@ fn claim_reasons(
         reasons.push(reason("next", text));
     }
     Ok(reasons)
+}
+
+fn displacement(
+    Displaced {
+        states: (state, _),
+        is_timed_out,
+    }: Displaced,
+) -> WaitReason {
+    let text = match is_timed_out {
+        true => format!(
+            "its timeout moved it here from {state} while it waited; requeue it to move it back, and submit with claim_timeout instead of timeout to limit only the lease"
+        ),
+        false => format!("it was left in a working state; requeue it to return it to {state}"),
+    };
+    reason("displaced", text)
 }
 
 /// Why the task is not claimable, whatever its queue's settings are.

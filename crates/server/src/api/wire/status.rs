@@ -122,11 +122,20 @@ pub fn to_status(error: impl GrpcError) -> Status {
     }
 }
 
+/// The status for a read that fails after the call's change was committed. It must not report that nothing was done.
+pub fn after_change(error: NodeError) -> Status {
+    let why = error.to_string().replace("; nothing was done", "");
+    Status::unknown(format!(
+        "the change was made, but its result cannot be read: {why}"
+    ))
+}
+
 impl GrpcError for Rejection {
     fn code(&self) -> Code {
         match self {
             Rejection::StaleAttempt { .. }
             | Rejection::LeaseEnded { .. }
+            | Rejection::LateCheckpoint { .. }
             | Rejection::WrongWait { .. }
             | Rejection::RecordTotal { .. }
             | Rejection::AcceptsNoSignal { .. } => Code::FailedPrecondition,
@@ -160,7 +169,9 @@ impl GrpcError for Rejection {
 
     fn reason(&self) -> Option<Reason> {
         Some(match self {
-            Rejection::StaleAttempt { .. } | Rejection::LeaseEnded { .. } => Reason::LeaseLost,
+            Rejection::StaleAttempt { .. }
+            | Rejection::LeaseEnded { .. }
+            | Rejection::LateCheckpoint { .. } => Reason::LeaseLost,
             Rejection::UuidTaken { .. } => Reason::UuidTaken,
             Rejection::KeyTaken { .. } => Reason::UniqueKeyTaken,
             Rejection::QueueFull { .. } | Rejection::QueueBytesFull { .. } => Reason::QueueFull,

@@ -510,6 +510,7 @@ impl Script {
                 }),
                 message: args.take_key("message").unwrap_or_default().into(),
                 worker_id: read_number(args, "worker_id")?.try_into()?,
+                is_undelivered: false,
             }),
             "update" => {
                 let auto = args.take_key("auto");
@@ -517,6 +518,7 @@ impl Script {
                     target: Some(self.read_target(args)?),
                     new_state: args.take_key("to").unwrap_or("updated").into(),
                     times_out_waiting: auto.is_some(),
+                    as_original: read_number(args, "as_original")? > 0,
                     auto_target_state: auto.unwrap_or("updated-working").into(),
                     timeout_s: read_number(args, "timeout")?,
                     priority: read_number(args, "priority")?,

@@ -236,6 +236,7 @@ pub fn report_command(task: &Task, report: HandlerReport) -> Command {
 pub fn release_command(task: &Task) -> Command {
     let release = Release {
         target: Some(lease_target(task)),
+        is_undelivered: true,
         ..Default::default()
     };
     Command {

@@ -1,0 +1,195 @@
+//! Return states: a task returns to the state that it was claimed from, unless a call names another.
+//!
+//! A claim swaps the task's states, so `auto_target_state` is the return state of a running or dead task. Clients see that
+//! field, and some calls put `dead` or `dead-working` into it. The row then keeps the return state separately.
+//!
+//! Versions before 9 overwrote it instead. The return state of their rows comes from the history.
+
+use crate::queue::base::interned_names::is_default_target_state;
+use crate::store::View;
+use crate::store::rows::{DEAD, Name, Task, TransitionKind};
+use crate::version;
+
+/// The state in which a task waits, and the state that a claim moves it to.
+pub type States = (Name, Name);
+
+/// The state that a task enters when its lease or its timeout ends.
+pub(crate) fn after_timeout(view: &impl View, task: &Task) -> Name {
+    let is_overwritten = is_default_target_state(&task.current_state, &task.auto_target_state)
+        && task.is_in_flight()
+        && view.has(version::RETURN_STATES);
+    let stage = is_overwritten.then(|| Trace::of(task).stage).flatten();
+    stage.map_or_else(|| task.auto_target_state.clone(), Name::from)
+}
+
+/// The states in which workers expect a task; `None` for a dead task that has never had any.
+pub(crate) fn expected(view: &impl View, task: &Task) -> Option<States> {
+    let back = &task.auto_target_state;
+    if task.is_in_flight() && **back != *DEAD {
+        return Some((after_timeout(view, task), task.current_state.clone()));
+    }
+    if !task.is_in_flight() && !task.is_dead() {
+        let own = || (task.current_state.clone(), back.clone());
+        return Some(displaced(view, task).map_or_else(own, |it| it.states));
+    }
+    if let Some(saved) = &task.extras.return_states {
+        return Some(States::clone(saved));
+    }
+    let trace = Trace::of(task);
+    let named = Some(&**back).filter(|back| !is_dead_letter_state(back));
+    let stage = named.filter(|back| !trace.is_working_state(back));
+    Some(trace.states_in(stage.or(trace.stage).or(named)?))
+}
+
+/// A task that waits in a state from which its workers may not claim.
+pub struct Displaced {
+    /// The states that a requeue restores.
+    pub states: States,
+    /// Whether its timeout moved it while it waited. Otherwise, an earlier version left it in a working state.
+    pub is_timed_out: bool,
+}
+
+/// Determines whether a waiting task has left its stage without a call that moved it.
+pub fn displaced(view: &(impl View + ?Sized), task: &Task) -> Option<Displaced> {
+    if task.is_in_flight() || task.is_dead() || !view.has(version::RETURN_STATES) {
+        return None;
+    }
+    let trace = Trace::of(task);
+    let stage = trace.stage.filter(|stage| **stage != *task.current_state)?;
+    let saved = task.extras.return_states.as_deref().cloned();
+    let states = saved.unwrap_or_else(|| trace.states_in(stage));
+    (states.0 != task.current_state).then_some(Displaced {
+        states,
+        is_timed_out: trace.is_timed_out,
+    })
+}
+
+/// Keeps the return state through a claim, update or requeue that has named no other.
+pub(crate) fn keep(view: &impl View, before: &Task, after: &mut Task) {
+    if !view.has(version::RETURN_STATES) {
+        return;
+    }
+    let keeps_lease = before.is_in_flight() && after.is_in_flight();
+    if keeps_lease && is_default_target_state(&after.current_state, &after.auto_target_state) {
+        after.auto_target_state = after_timeout(view, before);
+    }
+    let is_hidden = match after.is_in_flight() {
+        true => *after.auto_target_state == *DEAD,
+        false => after.is_dead() && is_dead_letter_state(&after.auto_target_state),
+    };
+    let is_unchanged = after.is_in_flight() == before.is_in_flight()
+        && after.current_state == before.current_state
+        && after.auto_target_state == before.auto_target_state;
+    if !is_unchanged && (is_hidden || before.extras.return_states.is_some()) {
+        let saved = is_hidden.then(|| expected(view, before)).flatten();
+        after
+            .extras
+            .edit(|extras| extras.return_states = saved.map(Box::new));
+    }
+}
+
+/// Whether an update would leave a task waiting in a working state, as a checkpoint does after its lease has ended.
+/// `selected` is the state and the attempt that the call requires. A caller who knows where the task is may move it anywhere.
+pub(crate) fn is_late_checkpoint(
+    view: &impl View,
+    (before, after): (&Task, &Task),
+    selected: (&str, i64),
+) -> bool {
+    let is_informed = !selected.0.is_empty() || selected.1 > 0 && before.is_in_flight();
+    view.has(version::RETURN_STATES)
+        && !is_informed
+        && after.current_state != before.current_state
+        && after.timeout_s == 0
+        && Trace::of(before).is_working_state(&after.current_state)
+        && expected(view, before).is_none_or(|(stage, _)| stage != after.current_state)
+}
+
+fn is_dead_letter_state(state: &str) -> bool {
+    state == DEAD || is_default_target_state(DEAD, state)
+}
+
+/// The roles that a task's history shows for its states.
+#[derive(Default)]
+struct Trace<'a> {
+    /// The last state in which it waited for a worker, apart from `dead`.
+    stage: Option<&'a str>,
+    /// The working state of that stage.
+    working: Option<&'a str>,
+    /// Whether its timeout has moved it out of that stage while it waited.
+    is_timed_out: bool,
+    waited_in: Vec<&'a str>,
+    held_in: Vec<&'a str>,
+}
+
+impl<'a> Trace<'a> {
+    fn of(task: &'a Task) -> Self {
+        use TransitionKind::{Canceling, Claimed, Requeued, TimedOut, Updated};
+        let mut state = &*task.current_state;
+        let moves = task.history.newest_first();
+        let moves: Vec<_> = moves
+            .map(|one| (one, std::mem::replace(&mut state, &one.from)))
+            .collect();
+        let mut trace = Self::default();
+        // Many checkpoints push their claim out of the history.
+        let first = moves.last().map(|(first, _)| first);
+        let mut is_held = first.is_some_and(|first| first.attempt > 0 && first.kind != Claimed);
+        match is_held {
+            true => trace.claim(state.strip_suffix("-working").unwrap_or(DEAD), state),
+            false => trace.wait_in(state),
+        }
+        for (one, to) in moves.into_iter().rev() {
+            let from = &*one.from;
+            match one.kind {
+                Claimed => trace.claim(from, to),
+                Updated | Canceling if from == to => continue,
+                Updated => trace.wait_in(to),
+                Requeued if from != to && !trace.is_derived(to) => trace.wait_in(to),
+                TimedOut if !is_held && from != DEAD && !trace.waited_in.contains(&to) => {
+                    (trace.working, trace.is_timed_out) = (Some(to), true);
+                }
+                _ if from != to && !trace.is_working_state(to) => trace.wait_in(to),
+                _ => {}
+            }
+            is_held = one.kind == Claimed;
+        }
+        trace
+    }
+
+    fn wait_in(&mut self, state: &'a str) {
+        if state == DEAD {
+            return;
+        }
+        if self.stage.replace(state) != Some(state) {
+            self.working = None;
+        }
+        self.is_timed_out = false;
+        self.waited_in.push(state);
+    }
+
+    fn claim(&mut self, from: &'a str, to: &'a str) {
+        self.wait_in(from);
+        if from != DEAD {
+            self.working = Some(to);
+        }
+        self.held_in.push(to);
+    }
+
+    fn is_working_state(&self, state: &str) -> bool {
+        let is_held_only = self.held_in.contains(&state) && !self.waited_in.contains(&state);
+        state != DEAD && (is_held_only || self.is_derived(state))
+    }
+
+    /// Whether a default has added `-working` to a state that is no stage.
+    fn is_derived(&self, state: &str) -> bool {
+        let is_no_stage = |stem: &str| {
+            stem == DEAD || self.held_in.contains(&stem) && !self.waited_in.contains(&stem)
+        };
+        state.strip_suffix("-working").is_some_and(is_no_stage) && !self.waited_in.contains(&state)
+    }
+
+    fn states_in(&self, stage: &str) -> States {
+        let working = self.working.filter(|working| *working != DEAD);
+        let derived = || format!("{stage}-working").into();
+        (stage.into(), working.map_or_else(derived, Name::from))
+    }
+}
