@@ -12,3 +12,4 @@ pub mod rolling;
 pub mod shutdown;
 pub mod stale;
 pub mod transfer;
+pub mod unreceived_claims;

@@ -431,3 +431,49 @@ async fn a_batch_may_fill_a_message() {
     );
     assert_eq!(api.queues().await.unwrap().1, 15);
 }
+
+/// A generated client accepts at most 4 MiB.
+#[tokio::test]
+async fn committed_batches_fit_the_default_response_size() {
+    let server = Server::start().await;
+    let mut api = server.api().await;
+    let address = format!("http://{}", server.grpc);
+    let client = corndogs_service_client::CorndogsServiceClient::connect(address);
+    let mut client = client.await.unwrap();
+    let with_payload = SubmitTaskRequest {
+        payload: vec![b'p'; 50_000].into(),
+        ..submit("q")
+    };
+    let with_metadata = SubmitTaskRequest {
+        metadata: [("note".to_owned(), "m".repeat(15_000))].into(),
+        ..submit("metadata")
+    };
+    for (task, count) in [(&with_payload, 100), (&with_metadata, 300)] {
+        let tasks = vec![task.clone(); count];
+        let response = client.submit_tasks(SubmitTasksRequest { tasks }).await;
+        let tasks = response.unwrap().into_inner().tasks;
+        assert_eq!(tasks.len(), count);
+        let stored = api.get(&tasks[count - 1].uuid).await.unwrap().unwrap();
+        assert!(stored.payload == task.payload && stored.metadata == task.metadata);
+    }
+
+    let submits = vec![
+        KeyedSubmit {
+            task: Some(with_metadata),
+            key: String::new()
+        };
+        300
+    ];
+    let results = client.submit_each(SubmitEachRequest { submits }).await;
+    let results = results.unwrap().into_inner().results;
+    let tasks = results.into_iter().map(|result| CompleteTaskRequest {
+        uuid: result.task.unwrap().uuid,
+        next_task: Some(named("next")),
+        ..Default::default()
+    });
+    let tasks = tasks.collect();
+    let results = client.complete_tasks(CompleteTasksRequest { tasks }).await;
+    let results = results.unwrap().into_inner().results;
+    let next = results.iter().flat_map(|result| &result.next_task);
+    assert_eq!(next.filter(|task| !task.uuid.is_empty()).count(), 300);
+}

@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::model::{Entry, Event, HistoryItem, Model};
 use super::model_types::{ModelResponse, Row};
 use crate::proto::durable::bulk::Act;
-use crate::proto::durable::{Bulk, Filter};
+use crate::proto::durable::{Bulk, Filter, Requeue};
 
 impl Model {
     /// The live or archived tasks that match a filter, in the order of their uuids.
@@ -115,7 +115,7 @@ impl Model {
             }
             matched += 1;
             if !self.tasks[at].row.is_held() || bulk.include_in_flight {
-                changed += u64::from(self.bulk_one(at, bulk.act.as_ref().unwrap()));
+                changed += u64::from(self.bulk_one(at, bulk.act.as_ref().unwrap(), &filter));
             }
         }
         // A step that stops at its limit doesn't check whether more tasks follow.
@@ -139,8 +139,27 @@ impl Model {
         died_in.map(|moment| moment.2.clone())
     }
 
+    /// From version 9, names the states of a requeue that names none; `None` if it doesn't apply.
+    fn resolve_requeue(&self, at: usize, requeue: &Requeue, filter: &Filter) -> Option<Requeue> {
+        let (row, roles) = (&self.tasks[at].row, &self.tasks[at].roles);
+        let names_task = !filter.uuids.is_empty() || !filter.current_state.is_empty();
+        let (new_state, auto_target_state) = match () {
+            () if self.version < 9 || !requeue.new_state.is_empty() => {
+                return Some(requeue.clone());
+            }
+            () if row.is_held() => (roles.return_state(row), row.state.clone()),
+            () if row.is_dead() => roles.expected(row)?,
+            () => roles.displaced(row).filter(|_| names_task)?,
+        };
+        Some(Requeue {
+            new_state,
+            auto_target_state,
+            ..Requeue::default()
+        })
+    }
+
     /// Applies the operation to a task; returns whether it changed it.
-    pub fn bulk_one(&mut self, at: usize, act: &Act) -> bool {
+    pub fn bulk_one(&mut self, at: usize, act: &Act, filter: &Filter) -> bool {
         let before = self.tasks[at].row.clone();
         let died_in = self.died_in(at);
         let mut row = before.clone();
@@ -151,7 +170,8 @@ impl Model {
             }
             Act::Requeue(_) if row.behind.is_some() || row.is_held_back() => return false,
             Act::Requeue(requeue) => {
-                if !row.requeue(requeue, died_in) {
+                let requeue = self.resolve_requeue(at, requeue, filter);
+                if !requeue.is_some_and(|requeue| row.requeue(&requeue, died_in)) {
                     return false;
                 }
                 row.touch(self.clock, self.steady);
@@ -185,6 +205,14 @@ impl Model {
                     row.touch(self.clock, self.steady);
                 }
                 row.bury(self.version, &before.state);
+                let selected = (&*filter.current_state, filter.attempt);
+                if self.version >= 9
+                    && !self.tasks[at]
+                        .roles
+                        .admit_update(&before, &mut row, selected)
+                {
+                    return false;
+                }
             }
         }
         if let Err(holder) = self.take_key_back(&mut row) {

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::model_types::{ModelResponse, Row};
 use super::queue_settings_model::Limits;
+use super::return_states::model::StateRoles;
 use super::versioned_features_model::{Holder, RunSums};
 use crate::now::Now;
 use crate::proto::durable::command::Kind;
@@ -67,6 +68,7 @@ pub struct Entry {
     pub archived: Option<(u64, i64)>,
     /// The tasks that it waits for.
     pub parts: Vec<Uuid>,
+    pub roles: StateRoles,
 }
 
 /// The response stored for an idempotency key and request.
@@ -256,6 +258,7 @@ impl Model {
             Kind::RunTimers(_) | Kind::TrimArchive(_) | Kind::ForgetEarly(_) => {
                 unreachable!("the model has no bursts")
             }
+            Kind::UndoClaim(_) => unreachable!("the model receives every response"),
             Kind::Fenced(_) => unreachable!("the model has no fences"),
             Kind::TakeOver(_)
             | Kind::Audit(_)
@@ -284,6 +287,7 @@ impl Model {
             entry.row.attempt,
         );
         let after = entry.row.clone();
+        entry.roles.note(what, before, &after);
         let moved = |moment: &&HistoryItem| moment.1 != "updated" || moment.2 != moment.3;
         let since = entry.history.iter().rev().find(moved).unwrap().0;
         entry.history.push(moment);
@@ -407,6 +411,7 @@ impl Model {
             request: submit.client_uuid.then(|| submit.clone()),
             archived: None,
             parts,
+            roles: StateRoles::new(&row.state),
         });
         ModelResponse::Task(Some(row))
     }
@@ -629,6 +634,15 @@ impl Model {
             row.payload = update.payload.to_vec();
         }
         row.bury(self.version, &before.state);
+        let target = update.target.as_ref().unwrap();
+        let selected = (&*target.current_state, target.attempt);
+        if self.version >= 9
+            && !self.tasks[at]
+                .roles
+                .admit_update(&before, &mut row, selected)
+        {
+            return ModelResponse::Late(row.uuid, row.state);
+        }
         if let Err(holder) = self.take_key_back(&mut row) {
             return ModelResponse::KeyTaken(row.uuid, row.lost_key, holder);
         }
@@ -644,6 +658,12 @@ impl Model {
             Err(refused) => return refused,
         };
         let before = self.tasks[at].row.clone();
+        let target = extend.target.as_ref().unwrap();
+        let has_ended = before.attempt > 0 && !before.is_held() && before.timeout == 0;
+        if self.version >= 9 && has_ended && (target.attempt > 0 || target.current_state.is_empty())
+        {
+            return ModelResponse::Task(None);
+        }
         let row = &mut self.tasks[at].row;
         row.touch(self.clock, self.steady);
         if extend.timeout_s < 0 {

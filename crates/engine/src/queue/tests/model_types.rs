@@ -77,6 +77,8 @@ pub enum ModelResponse {
     Forgotten(u64, bool),
     Reused,
     Stale(Uuid, i64, String),
+    /// A late checkpoint, and its state.
+    Late(Uuid, String),
     Taken(Uuid),
     KeyTaken(Uuid, String, Uuid),
     Ripened(u64, bool),
@@ -346,7 +348,7 @@ impl From<&Outcome> for ModelResponse {
             Outcome::Limit { .. } | Outcome::Trimmed { .. } | Outcome::Records(_) => {
                 unreachable!("the model has no limits")
             }
-            Outcome::BulkWithSkips { .. } => unreachable!("the model has no moves"),
+            Outcome::BulkWithSkips { .. } => Self::from(&outcome.clone().split_skipped().0),
             Outcome::Queue(_) | Outcome::Version(_) => ModelResponse::Set,
             Outcome::Step { .. } | Outcome::Sent { .. } | Outcome::Suspension { .. } => {
                 unreachable!("steps have their own model")
@@ -364,6 +366,9 @@ impl From<&Rejection> for ModelResponse {
                 attempt,
                 worker,
             } => ModelResponse::Stale(*uuid, *attempt, worker.to_string()),
+            Rejection::LateCheckpoint { uuid, state } => {
+                ModelResponse::Late(*uuid, state.to_string())
+            }
             Rejection::UuidTaken { uuid } => ModelResponse::Taken(*uuid),
             Rejection::KeyTaken {
                 uuid,

@@ -518,7 +518,7 @@ pub fn log() -> impl Strategy<Value = Vec<([i64; 2], Vec<Keyed>)>> {
     prop::collection::vec(entry, 1..40)
 }
 
-/// Usually the newest version; otherwise the first, which lacks the later features.
+/// Usually the newest version; otherwise the last one without return states, or the first, which lacks the later features.
 pub fn cluster_version() -> impl Strategy<Value = u32> {
-    prop_oneof![3 => Just(version::NEWEST), 1 => Just(version::FIRST)]
+    prop_oneof![3 => Just(version::NEWEST), 1 => Just(version::RETURN_STATES.since - 1), 1 => Just(version::FIRST)]
 }

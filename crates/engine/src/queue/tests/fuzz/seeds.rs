@@ -154,6 +154,10 @@ fn tasks() -> Vec<Kind> {
             worker_id: 7,
             ..Default::default()
         }),
+        Kind::UndoClaim(crate::proto::durable::UndoClaim {
+            leases: Vec::from_iter(target("d", working)),
+            claim_key: None,
+        }),
         Kind::Update(Update {
             target: target("c", working),
             new_state: "updated".into(),

@@ -166,6 +166,8 @@ scripts!(
     runs,
     runs_shared,
     retries,
+    return_states,
+    return_states_stored,
     retry_default_cap,
     retry_fallback,
     retry_timestamps,
@@ -195,6 +197,7 @@ scripts!(
     two_clocks,
     timeout_steps,
     timeout_waiting,
+    undo_claim,
     unique_functions,
     unique_key,
     unique_key_of_the_dead,
@@ -511,6 +514,12 @@ impl Script {
                 message: args.take_key("message").unwrap_or_default().into(),
                 worker_id: read_number(args, "worker_id")?.try_into()?,
                 is_undelivered: false,
+            }),
+            "undo_claim" => Kind::UndoClaim(durable::UndoClaim {
+                claim_key: args
+                    .take_key("claim_key")
+                    .map(|key| super::request_key(key, 0, 0)),
+                leases: vec![self.read_target(args)?],
             }),
             "update" => {
                 let auto = args.take_key("auto");
