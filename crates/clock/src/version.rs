@@ -142,6 +142,7 @@ gates! {
     8 ACCEPTABLE_WAITS "A queue's settings include the wait that causes a notification."
     8 FAIR_SIGNAL_RECORDS "The audit log drops the most common signals first, and no signal evicts an operation."
 
+    9 WAIT_TIMEOUT_COUNTS "The statistics distinguish the timeouts of waiting tasks from failed attempts."
     9 RETURN_STATES "A task returns to the state that it was claimed from, unless a call names another."
     9 UNRECEIVED_CLAIMS "A unary claim whose caller never received its tasks can be undone."
 }

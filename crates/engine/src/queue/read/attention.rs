@@ -31,6 +31,8 @@ pub struct Activity {
     pub delayed: [i64; TREND_MINUTES + 1],
     /// All events of the last few minutes.
     pub lately: EventTotals,
+    /// The failed attempts among them.
+    pub failed_lately: u64,
     /// The end of the last minute in which an attempt failed, nanoseconds since 1970; 0 if none did.
     pub last_failed_ns: i64,
     /// Whether a task was in a state that the application chose.
@@ -113,6 +115,7 @@ impl Activity {
         self.has_custom_states |= is_custom_state(state);
         if minutes_ago <= FAILING_MINUTES {
             self.lately.add(cell);
+            self.failed_lately += cell.failures();
         }
         if let Some(change) = minutes_ago
             .checked_sub(1)
@@ -197,8 +200,7 @@ pub fn evaluate(
     is_paused: bool,
 ) -> AttentionFlags {
     let claimed = activity.map_or(0, |activity| activity.cell.count(Event::Claimed));
-    let lately = activity.map_or_else(EventTotals::default, |activity| activity.lately);
-    let (tried, failed) = (lately.claimed, lately.failed + lately.timed_out);
+    let (tried, failed) = activity.map_or((0, 0), |it| (it.lately.claimed, it.failed_lately));
     let growth = activity.map_or(0, |activity| activity.trend().growth());
     // The added tasks may be delayed, or may have been processed by now.
     let is_trend = growth > 0 && tasks.waiting >= growth.unsigned_abs();

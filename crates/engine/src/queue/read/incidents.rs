@@ -81,7 +81,7 @@ impl LastSuccesses {
 fn counts_of(subject: &Subject, cell: &StatsCell) -> EpisodeCounts {
     EpisodeCounts {
         failed: cell.failures(),
-        timed_out: cell.count(Event::TimedOut),
+        timed_out: cell.failures().saturating_sub(cell.count(Event::Failed)),
         // A task that leaves the state `dead` was requeued, and has not succeeded.
         succeeded: if *subject.state == *DEAD {
             0
@@ -121,6 +121,7 @@ fn success_count(cell: &StatsCell) -> u64 {
         Event::Canceled,
         Event::Expired,
         Event::Throttled,
+        Event::WaitTimedOut,
     ];
     let otherwise = otherwise.map(|event| cell.count(event)).iter().sum::<u64>();
     let moved = left.saturating_sub(otherwise + cell.failures());

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::lane_heads::{self, MAX_PRIORITIES};
 use super::longest_wait;
+use crate::queue::rules::return_state;
 use crate::store::rows::{Name, Task, is_custom_state};
 use crate::store::stats::{Event, Resolution, SubjectKind};
 use crate::store::{StoreError, View};
@@ -44,6 +45,27 @@ impl<'a> IntendedWaits<'a> {
             .map(|(_, lane, _)| (&*lane.queue, &*lane.state))
             .collect()
         })
+    }
+
+    /// The state in which the first task of a lane without workers waited until its timeout moved it, and its state now.
+    ///
+    /// # Errors
+    /// If the view can't be read.
+    pub fn moved_by_timeout(
+        &self,
+        queue: &str,
+        states: &[Name],
+    ) -> Result<Option<(Name, Name)>, StoreError> {
+        for state in states {
+            let first = lane_heads::waiting_tasks(self.view, queue, state)(None)?;
+            let displaced = first.and_then(|task| return_state::displaced(self.view, &task));
+            if let Some(displaced) = displaced.filter(|it| it.is_timed_out)
+                && !self.claimed().contains(&(queue, state))
+            {
+                return Ok(Some((displaced.states.0, state.clone())));
+            }
+        }
+        Ok(None)
     }
 
     /// When the longest of the other waits in these states began, in nanoseconds since 1970.

@@ -139,7 +139,7 @@ impl OverviewSnapshot {
             let minutes_ago = now_ns.saturating_sub(slot.begin_ns()) / MINUTE_NS;
             let minutes_ago = usize::try_from(minutes_ago).unwrap_or(usize::MAX);
             queue.add(minutes_ago, &subject.state, cell);
-            if cell.count(Event::Failed) + cell.count(Event::TimedOut) > 0 {
+            if cell.failures() > 0 {
                 queue.last_failed_ns = queue.last_failed_ns.max(slot.end_ns().min(now_ns));
             }
         }

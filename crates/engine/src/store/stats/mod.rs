@@ -153,6 +153,9 @@ impl Stats {
         if version::FIRST_FAILURE_COUNTS.is_in(version) {
             record::record_first_failure(&mut self.open, change);
         }
+        if version::WAIT_TIMEOUT_COUNTS.is_in(version) {
+            record::record_wait_timeout(&mut self.open, change);
+        }
         if version::ACTIVITY_DETAILS.is_in(version) {
             record::record_details(&mut self.open, change, now_ns);
         }

@@ -104,6 +104,17 @@ pub(super) fn record_first_failure(open: &mut OpenMinute, change: &Change) {
     }
 }
 
+/// Counts a timeout that is no failure, because no worker held the task.
+pub(super) fn record_wait_timeout(open: &mut OpenMinute, change: &Change) {
+    if let Change::TimeOut { before, after } = change
+        && !before.is_in_flight()
+        && !after.is_dead()
+        && let Some(cell) = open.cell_mut(lane_of(before))
+    {
+        cell.add(Event::WaitTimedOut);
+    }
+}
+
 /// Counts the start or end of a delay, and records a worker's first claim.
 pub(super) fn record_details(open: &mut OpenMinute, change: &Change, now_ns: i64) {
     let (before, after) = change.live_rows();

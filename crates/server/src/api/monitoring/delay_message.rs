@@ -11,7 +11,7 @@ use crate::queue::read::blocking_limits::{self, BlockingLimit};
 use crate::queue::read::delay_analysis::{LATE_AFTER_NS, Slowdown};
 use crate::queue::read::intended_waits::IntendedWaits;
 use crate::queue::read::overview::QueueSummary;
-use crate::store::rows::group_key;
+use crate::store::rows::{Name, group_key};
 use crate::store::{StoreError, View};
 use crate::worker_roster::{OverdueTasks, QueueWorkers, Roster};
 
@@ -40,6 +40,8 @@ pub struct Blockers {
     paused_limit_tasks: u64,
     /// Each paused function that has waiting tasks, with their number.
     functions: Vec<(String, u64)>,
+    /// The states from and to which a timeout has moved waiting tasks.
+    moved_by_timeout: Option<(Name, Name)>,
     unintended_since_ns: Option<i64>,
 }
 
@@ -60,6 +62,7 @@ impl Blockers {
         let functions = functions.filter(|(_, tasks)| *tasks > 0);
         Ok(Self {
             unintended_since_ns: intended.longest_other(name, &queue.waiting_states)?,
+            moved_by_timeout: intended.moved_by_timeout(name, &queue.waiting_states)?,
             holds: view.controls().holds().count(name),
             is_throttled: !limits.is_empty() && blocking_limits::blocks_all_tasks(view, name, now)?,
             paused_limit_tasks: paused
@@ -140,6 +143,11 @@ impl DelayContext<'_> {
             }
             facts.extend([self.describe_workers(queue), describe_limits(queue)]);
         }
+        facts.extend(blockers.moved_by_timeout.as_ref().map(|(from, to)| {
+            format!(
+                "their timeout moved waiting tasks from {from} to {to}, so requeue that state, and submit with claim_timeout instead of timeout to limit only the lease"
+            )
+        }));
         facts.extend(analysis.slower.map(|it| describe_slowdown(it, self.now_ns)));
         let trend =
             trend(queue, self.now_ns).filter(|it| it.added_per_minute + it.finished_per_minute > 0);

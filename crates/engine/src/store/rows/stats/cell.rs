@@ -41,6 +41,8 @@ pub enum Event {
     MovedIn = 15,
     /// Such tasks that were moved to another queue.
     MovedOut = 16,
+    /// The timeouts that moved a waiting task to a state other than `dead`. Counted from cluster version 9 on.
+    WaitTimedOut = 17,
 }
 
 /// The index, among the event counts, of the number of unfinished tasks at the end of a slot. The value is stored plus
@@ -48,7 +50,7 @@ pub enum Event {
 const UNFINISHED: usize = 7;
 /// The index, among the event counts, of [`StatsCell::first_seen_ns`].
 const FIRST_SEEN: usize = 12;
-const COUNTS: usize = 17;
+const COUNTS: usize = 18;
 
 /// The kinds of subjects that statistics describe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -186,6 +188,7 @@ impl StatsCell {
     pub fn failures(&self) -> u64 {
         self.count(Event::Failed)
             .saturating_add(self.count(Event::TimedOut))
+            .saturating_sub(self.count(Event::WaitTimedOut))
     }
 
     /// The attempts that were completed, failed or timed out.
