@@ -627,9 +627,9 @@ pub enum Rejection {
         /// The limit.
         max_bytes: u64,
     },
-    /// An update would leave a task waiting in a working state.
+    /// An update that names neither an attempt nor a state would leave a task waiting in a working state.
     #[error(
-        "task {uuid} is no longer held in the state {state:?}, so a worker must drop it; to make it wait in that state, set current_state to its current state"
+        "task {uuid} is no longer held in the state {state:?}, so a worker must drop it; send attempt with a checkpoint, or current_state to make the task wait in that state"
     )]
     LateCheckpoint {
         /// The task.

@@ -88,17 +88,38 @@ pub(crate) fn keep(view: &impl View, before: &Task, after: &mut Task) {
     }
 }
 
-/// Whether an update would leave a task waiting in a working state, as a checkpoint does after its lease has ended.
-/// `selected` is the state and the attempt that the call requires. A caller who knows where the task is may move it anywhere.
-pub(crate) fn is_late_checkpoint(
+/// An update that may be a late checkpoint, or may be meant to move the task.
+pub(crate) struct AmbiguousUpdate;
+
+/// Applies the rule to an updated row. `selected` is the state and the attempt that the call requires, if any.
+///
+/// A checkpoint that arrives after its lease has ended would leave the task waiting in a working state. It therefore changes
+/// everything except the states.
+pub(crate) fn apply_to_update(
     view: &impl View,
-    (before, after): (&Task, &Task),
-    selected: (&str, i64),
-) -> bool {
-    let is_informed = !selected.0.is_empty() || selected.1 > 0 && before.is_in_flight();
-    view.has(version::RETURN_STATES)
-        && !is_informed
-        && after.current_state != before.current_state
+    before: &Task,
+    after: &mut Task,
+    (state, attempt): (&str, i64),
+) -> Result<(), AmbiguousUpdate> {
+    // A caller who knows where the task is may move it anywhere.
+    let is_informed = !state.is_empty() || attempt > 0 && before.is_in_flight();
+    if !is_informed
+        && view.has(version::RETURN_STATES)
+        && rests_in_working_state(view, before, after)
+    {
+        if attempt == 0 {
+            return Err(AmbiguousUpdate);
+        }
+        after.current_state = before.current_state.clone();
+        after.auto_target_state = before.auto_target_state.clone();
+        (after.timeout_s, after.timed_from) = (before.timeout_s, before.timed_from);
+    }
+    keep(view, before, after);
+    Ok(())
+}
+
+fn rests_in_working_state(view: &impl View, before: &Task, after: &Task) -> bool {
+    after.current_state != before.current_state
         && after.timeout_s == 0
         && Trace::of(before).is_working_state(&after.current_state)
         && expected(view, before).is_none_or(|(stage, _)| stage != after.current_state)

@@ -293,11 +293,10 @@ fn plan_change(
                 to_updated(view, now, change, before),
             );
             let selected = (&*filter.current_state, filter.attempt);
-            if return_state::is_late_checkpoint(view, (before, &after), selected) {
+            if return_state::apply_to_update(view, before, &mut after, selected).is_err() {
                 found.skip(SkipReason::LateCheckpoint);
                 return Ok(Ok(None));
             }
-            return_state::keep(view, before, &mut after);
             let after = declined::reset_if_corrected(before, after, now);
             let after = relocate(view, now, change, after, found)?;
             after.inspect_err(|reason| found.skip(*reason)).ok()

@@ -20,7 +20,7 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
         Lookup::Refused(refusal) => return Ok(reject(refusal)),
     };
     let report = reports::of(view, extend.target.as_ref());
-    if !before.is_in_flight() && (report.is_some() || is_late(view, &extend, &before)) {
+    if report.is_some() && !before.is_in_flight() {
         return Ok((Outcome::Task(None), Vec::new()));
     }
     let is_heartbeat = !extend.only_handler || !view.has(version::HANDLER_REPORTS);
@@ -44,7 +44,7 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
 fn is_late(view: &impl View, extend: &Extend, task: &Task) -> bool {
     let mut target = extend.target.iter();
     let is_workers = target.any(|target| target.attempt > 0 || target.current_state.is_empty());
-    is_workers && task.attempt > 0 && task.timeout_s == 0 && view.has(version::RETURN_STATES)
+    is_workers && task.attempt > 0 && view.has(version::RETURN_STATES)
 }
 
 fn to_extended(view: &impl View, now: Now, extend: Extend, before: &Task) -> Task {
@@ -53,7 +53,7 @@ fn to_extended(view: &impl View, now: Now, extend: Extend, before: &Task) -> Tas
         || !interned_names::is_default_target_state(
             &before.current_state,
             &before.auto_target_state,
-        )
+        ) && !is_late(view, &extend, before)
         || before.timeout_s > 0;
     let knows_progress = view.has(version::PROGRESS);
     Task {

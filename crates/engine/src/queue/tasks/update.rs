@@ -31,13 +31,10 @@ pub(crate) fn step(view: &impl View, now: Now, update: Update) -> Result<Step, S
         Some(&target).filter(|_| before.reports_handler()),
     );
     let mut after = lost_values::keep_dead_without_payload(&before, after);
-    if !as_original {
-        let selected = (&*target.current_state, target.attempt);
-        if return_state::is_late_checkpoint(view, (&before, &after), selected) {
-            let (uuid, state) = (after.uuid, after.current_state);
-            return Ok(reject(Rejection::LateCheckpoint { uuid, state }));
-        }
-        return_state::keep(view, &before, &mut after);
+    let selected = (&*target.current_state, target.attempt);
+    if !as_original && return_state::apply_to_update(view, &before, &mut after, selected).is_err() {
+        let (uuid, state) = (after.uuid, after.current_state);
+        return Ok(reject(Rejection::LateCheckpoint { uuid, state }));
     }
     let (uuid, unique_key) = (after.uuid, after.extras.lost_key.clone());
     let after = match unique_keys::reclaim_key(view, after, &mut Vec::new())? {

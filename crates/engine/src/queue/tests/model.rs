@@ -659,17 +659,14 @@ impl Model {
         };
         let before = self.tasks[at].row.clone();
         let target = extend.target.as_ref().unwrap();
-        let has_ended = before.attempt > 0 && !before.is_held() && before.timeout == 0;
-        if self.version >= 9 && has_ended && (target.attempt > 0 || target.current_state.is_empty())
-        {
-            return ModelResponse::Task(None);
-        }
+        let is_workers = target.attempt > 0 || target.current_state.is_empty();
+        let is_late = self.version >= 9 && before.attempt > 0 && is_workers;
         let row = &mut self.tasks[at].row;
         row.touch(self.clock, self.steady);
         if extend.timeout_s < 0 {
             row.timeout = 0;
         } else if extend.timeout_s > 0
-            && (row.is_held() || row.timeout > 0 || !row.is_for_workers())
+            && (row.is_held() || row.timeout > 0 || !row.is_for_workers() && !is_late)
         {
             row.timeout = extend.timeout_s;
         }

@@ -74,7 +74,7 @@ impl StateRoles {
         Some(self.with_working_state(stage))
     }
 
-    /// Adjusts an updated row. Returns false for a late checkpoint; `selected` is the call's state and attempt.
+    /// Adjusts an updated row. Returns false for a late checkpoint without an attempt; `selected` is the call's state and attempt.
     pub fn admit_update(&self, before: &Row, row: &mut Row, selected: (&str, i64)) -> bool {
         if row.is_held() && row.is_for_workers() {
             row.target = self.return_state(before);
@@ -82,7 +82,12 @@ impl StateRoles {
         let is_informed = !selected.0.is_empty() || selected.1 > 0 && before.is_held();
         let is_expected = self.expected(before).is_some_and(|it| it.0 == row.state);
         let comes_to_rest = row.state != before.state && row.timeout == 0;
-        is_informed || is_expected || !comes_to_rest || !self.is_working(&row.state)
+        let is_late = !is_informed && !is_expected && comes_to_rest && self.is_working(&row.state);
+        if is_late && selected.1 > 0 {
+            (row.state, row.target) = (before.state.clone(), before.target.clone());
+            (row.timeout, row.timed_from) = (before.timeout, before.timed_from);
+        }
+        !is_late || selected.1 > 0
     }
 
     pub fn note(&mut self, what: &str, before: &Row, row: &Row) {
