@@ -145,6 +145,10 @@ gates! {
     9 WAIT_TIMEOUT_COUNTS "The statistics distinguish the timeouts of waiting tasks from failed attempts."
     9 RETURN_STATES "A task returns to the state that it was claimed from, unless a call names another."
     9 UNRECEIVED_CLAIMS "A unary claim whose caller never received its tasks can be undone."
+    9 CANCELED_HOLDERS "A submit waits behind a canceled task that holds its unique key, instead of merging into it."
+    9 CANCEL_AFTER_FAILURE "After a strict cancellation, a step whose attempt has failed doesn't run again."
+    9 ALIASED_KEYS "A submit replaces the payload of a task that has another name of its function."
+    9 EXACT_JITTER "The default cap of a backoff adds no jitter."
 }
 
 /// Enables the test version in debug builds.

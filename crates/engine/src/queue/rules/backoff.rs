@@ -30,10 +30,6 @@ pub fn with_default_cap(backoff: Backoff) -> Backoff {
     }
     Backoff {
         cap_s: LIBRARY_BACKOFF.cap_s.max(backoff.initial_s),
-        jitter_percent: match backoff.jitter_percent {
-            0 => LIBRARY_BACKOFF.jitter_percent,
-            percent => percent,
-        },
         ..backoff
     }
 }

@@ -8,6 +8,8 @@
 //!
 //! Since cluster version 8, a submit never replaces the payload of another function's task: it cancels that task.
 //!
+//! Since cluster version 9, no submit merges into a canceled task that is still compensating: it waits behind that task.
+//!
 //! Since cluster version 2, a dead task doesn't block its key: the next submit with that key takes it over. If the dead
 //! task is requeued, it reclaims its key, or stays dead if another task holds the key by then.
 
@@ -113,19 +115,23 @@ pub(crate) fn decide(
     ending: Option<&Task>,
 ) -> Result<HolderDecision, StoreError> {
     let keeps = submit.unique_mode() == UniqueMode::Keep;
-    if keeps || !view.has(version::UNIQUE_MODES) {
+    let is_canceled = is_canceled(view, &holder);
+    if keeps && !is_canceled || !view.has(version::UNIQUE_MODES) {
         return Ok(HolderDecision::Keeps(holder));
     }
     let stays = |task: &Arc<Task>| ending.is_none_or(|ending| ending.uuid != task.uuid);
     let follower = find_follower(view, &holder)?.filter(stays);
+    if keeps {
+        return Ok(follower.map_or(HolderDecision::Follows(holder), HolderDecision::Keeps));
+    }
     let newest = follower.as_ref().unwrap_or(&holder);
-    if is_of_other_function(newest, submit) && view.has(version::FUNCTION_KEYS) {
+    if is_of_other_function(view, newest, submit) && view.has(version::FUNCTION_KEYS) {
         // `Overtaken` cancels that task once the step's submits are recorded, because later ones may refer to it.
         return Ok(HolderDecision::Follows(holder));
     }
     Ok(match follower {
         Some(follower) => HolderDecision::Replaces(follower),
-        None if holder.is_in_flight() => HolderDecision::Follows(holder),
+        None if holder.is_in_flight() || is_canceled => HolderDecision::Follows(holder),
         // Its steps belong to its current payload.
         None if holder.attempt > 0 && holder.extras.steps.is_some() => {
             HolderDecision::Follows(holder)
@@ -134,10 +140,23 @@ pub(crate) fn decide(
     })
 }
 
-/// Whether a submit and a task name different functions.
-fn is_of_other_function(task: &Task, submit: &Submit) -> bool {
+/// Whether a task is live only to finish its cancellation, so that work given to it would be lost.
+pub(crate) fn is_canceled(view: &impl View, task: &Task) -> bool {
+    task.extras.cancellation.is_requested && view.has(version::CANCELED_HOLDERS)
+}
+
+/// Whether a submit and a task name different functions. Only a function that was renamed lists another by name.
+fn is_of_other_function(view: &impl View, task: &Task, submit: &Submit) -> bool {
     let functions = function_of(submit).zip(task.extras.function());
-    functions.is_some_and(|(function, other)| function != other)
+    functions.is_some_and(|(function, other)| {
+        let is_alias = lists(submit.metadata.get(SHARED_KEY), other)
+            || lists(task.extras.metadata.get(SHARED_KEY), function);
+        function != other && !(is_alias && view.has(version::ALIASED_KEYS))
+    })
+}
+
+fn lists(names: Option<&String>, function: &str) -> bool {
+    names.is_some_and(|names| names.split(',').any(|name| name == function))
 }
 
 /// Why a parent must not wait for this submit: it would return another function's task, and the key isn't shared on
@@ -152,6 +171,7 @@ pub(crate) fn foreign_result(
         && view.has(version::FUNCTION_KEYS)
         && let Some(holder) = find_holder(view, submit, ending)?
         && !holder.is_dead()
+        && let HolderDecision::Keeps(holder) = decide(view, submit, holder, ending)?
         && collides(&holder, function, submit.metadata.get(SHARED_KEY))
         && let Some(other) = holder.extras.function()
     {
@@ -171,13 +191,11 @@ pub fn function_of(submit: &Submit) -> Option<&str> {
 /// Whether a task belongs to another function, and neither has declared that they share a unique key. `declared` is the
 /// function's [`SHARED_KEY`].
 pub fn collides(task: &Task, function: &str, declared: Option<&String>) -> bool {
-    let lists = |names: Option<&String>, function: &str| {
-        names.is_some_and(|names| names.split(',').any(|name| name == "*" || name == function))
-    };
+    let shares = |names, function| lists(names, "*") || lists(names, function);
     task.extras.function().is_some_and(|other| {
         other != function
-            && !lists(declared, other)
-            && !lists(task.extras.metadata.get(SHARED_KEY), function)
+            && !shares(declared, other)
+            && !shares(task.extras.metadata.get(SHARED_KEY), function)
     })
 }
 
@@ -227,7 +245,7 @@ pub(crate) fn replace_payload(
                     let behind = extras.behind.as_mut();
                     let behind = behind.map(|behind| &mut behind.not_before_ns);
                     let join = extras.join.as_mut().map(|join| &mut join.not_before_ns);
-                    if let Some(not_before_ns) = behind.or(join) {
+                    for not_before_ns in behind.into_iter().chain(join) {
                         *not_before_ns = submit.not_before_ns;
                     }
                 });
@@ -257,7 +275,7 @@ pub(crate) fn replace_payload(
 pub(crate) fn enqueue_behind(task: &mut Task, ahead: Arc<Task>) -> Change {
     let behind = Predecessor {
         uuid: ahead.uuid,
-        not_before_ns: task.not_before_ns,
+        not_before_ns: task.requested_not_before_ns(),
     };
     task.extras = task.extras.with(|extras| {
         extras.behind = Some(behind);
@@ -357,7 +375,8 @@ impl Overtaken {
             Some(earlier) => Some(earlier),
             None => view
                 .live(self.holder)?
-                .filter(|task| !task.is_in_flight() && task.extras.steps.is_none()),
+                .filter(|task| !task.is_in_flight() && task.extras.steps.is_none())
+                .filter(|task| !is_canceled(view, task)),
         };
         Ok(outdated.map(|task| cancel_superseded(view, task, self.follower)))
     }
@@ -391,8 +410,10 @@ pub(crate) fn release_key(view: &impl View, ended: EndedHolder) -> Result<Vec<Ch
         .behind
         .as_ref()
         .map_or(0, |behind| behind.not_before_ns);
-    // Time spent waiting for the key doesn't count as waiting for a worker.
-    after.delay(now, planned_ns.max(now.wall_ns));
+    if before.blocked_join().is_none() {
+        // Time spent waiting for the key doesn't count as waiting for a worker.
+        after.delay(now, planned_ns.max(now.wall_ns));
+    }
     after.extras = after.extras.with(|extras| {
         extras.behind = None;
         extras.unique_key = std::mem::take(&mut extras.lost_key);

@@ -6,7 +6,9 @@ use crate::proto::durable::{BeginStep, OnCancel, SaveStep, Signal, Target};
 use crate::queue::base::lookup::{Lookup, find_by_key, find_target};
 use crate::queue::base::step::Step;
 use crate::queue::{Outcome, Rejection};
-use crate::store::rows::{OpenWait, StepOrder, StepRow, StepSource, StepValue, ValueDetails};
+use crate::store::rows::{
+    OpenWait, StepOrder, StepRow, StepSource, StepValue, TransitionKind, ValueDetails,
+};
 use crate::store::{StoreError, View};
 use crate::version;
 
@@ -90,6 +92,14 @@ pub(crate) fn begin(view: &impl View, begin: &BeginStep) -> Result<Step, StoreEr
     })
 }
 
+/// Whether a worker has failed this attempt or a later one. A step that runs again keeps the number of its first attempt.
+fn has_failed_since(editor: &StepEditor, attempt: i64) -> bool {
+    let history = editor.task.history.newest_first();
+    let mut since = history.take_while(|one| one.attempt >= attempt);
+    editor.view.has(version::CANCEL_AFTER_FAILURE)
+        && since.any(|one| one.kind == TransitionKind::Failed)
+}
+
 /// Whether a step runs despite a cancellation. One that was cut off may have had its effect, which the handler can only
 /// undo if it gets the value. One whose error was caught may precede other values, which the replay must reach to undo them.
 fn must_run_again(
@@ -100,8 +110,10 @@ fn must_run_again(
     let Some(step) = &wait.details.pending else {
         return Ok(false);
     };
-    // It was not cut off: the handler has caught its error, and calls it again.
-    if on_cancel == OnCancel::Strict && step.is_running && step.attempt == editor.task.attempt {
+    // It was not cut off: the handler has caught its error and calls it again, or its worker has reported a failure.
+    let has_ended =
+        || step.attempt == editor.task.attempt || has_failed_since(editor, step.attempt);
+    if on_cancel == OnCancel::Strict && step.is_running && has_ended() {
         return Ok(false);
     }
     let was_caught = step

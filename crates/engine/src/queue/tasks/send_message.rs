@@ -7,6 +7,7 @@ use crate::now::Now;
 use crate::proto::durable::SendMessage;
 use crate::queue::base::lookup::Lookup;
 use crate::queue::base::step::{Step, parse_uuid};
+use crate::queue::rules::unique_keys;
 use crate::queue::steps::editor::{EditError, StepEditor};
 use crate::queue::steps::inbox::{self, Message};
 use crate::queue::steps::save::find_recipient;
@@ -42,7 +43,7 @@ fn plan(view: &impl View, now: Now, send: SendMessage) -> Result<Step, EditError
     let mut planner = SubmitPlanner::new(view);
     let mut found = find_recipient(view, send.target.as_ref(), &send.queue, &send.unique_key)?;
     if let Some(submit) = send.submit
-        && !matches!(&found, Lookup::Live(task) if !task.is_dead())
+        && !matches!(&found, Lookup::Live(task) if !task.is_dead() && !unique_keys::is_canceled(view, task))
     {
         found = match planner.add(now, submit, None)?? {
             TaskRow::Live(task) => Lookup::Live(task),

@@ -260,8 +260,11 @@ fn apply_retry_defaults(
         && view.has(version::DEFAULT_RETRY_CAPS)
         && let Some(given) = &mut submit.backoff
     {
-        let complete = backoff::with_default_cap((*given).into());
-        (given.cap_s, given.jitter_percent) = (complete.cap_s, complete.jitter_percent);
+        let cap_s = backoff::with_default_cap((*given).into()).cap_s;
+        if cap_s != given.cap_s && given.jitter_percent == 0 && !view.has(version::EXACT_JITTER) {
+            given.jitter_percent = backoff::LIBRARY_BACKOFF.jitter_percent;
+        }
+        given.cap_s = cap_s;
     }
 }
 

@@ -164,7 +164,7 @@ fn with_remaining_parts(now: Now, before: &Task, join: Join, left: u64) -> Task 
         ..join
     };
     let is_held = join.is_held;
-    if !is_held {
+    if !is_held && before.extras.behind.is_none() {
         // Time spent waiting for parts doesn't count as waiting for a worker.
         after.delay(now, join.not_before_ns.max(now.wall_ns));
     }
@@ -222,6 +222,7 @@ fn dead_letter_join(now: Now, before: Arc<Task>, row: Option<&TaskRow>, part: Uu
         if let Some(join) = &mut extras.join {
             join.is_held = false;
         }
+        extras.behind = None;
     });
     let after = Arc::new(with_error(after, &describe_part_failure(row, part)));
     Change::Amend { before, after }

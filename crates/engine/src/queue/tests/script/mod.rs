@@ -198,6 +198,7 @@ scripts!(
     timeout_steps,
     timeout_waiting,
     undo_claim,
+    unique_canceled,
     unique_functions,
     unique_key,
     unique_key_of_the_dead,
