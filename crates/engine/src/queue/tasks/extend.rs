@@ -39,13 +39,21 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
     })
 }
 
+/// Whether this is the heartbeat of a lease that has ended. It must not start a timeout, which would move the waiting task to
+/// its working state. Only a caller that names the task's state, and no attempt, means that.
+fn is_late(view: &impl View, extend: &Extend, task: &Task) -> bool {
+    let mut target = extend.target.iter();
+    let is_workers = target.any(|target| target.attempt > 0 || target.current_state.is_empty());
+    is_workers && task.attempt > 0 && view.has(version::RETURN_STATES)
+}
+
 fn to_extended(view: &impl View, now: Now, extend: Extend, before: &Task) -> Task {
     // A waiting task times out only if a client specified its auto target state.
     let runs = before.is_in_flight()
         || !interned_names::is_default_target_state(
             &before.current_state,
             &before.auto_target_state,
-        )
+        ) && !is_late(view, &extend, before)
         || before.timeout_s > 0;
     let knows_progress = view.has(version::PROGRESS);
     Task {

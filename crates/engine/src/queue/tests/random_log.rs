@@ -294,6 +294,7 @@ pub fn update() -> impl Strategy<Value = Update> {
     (names, timeout(), -1..2i64, payload()).prop_map(|(names, timeout_s, priority, payload)| {
         Update {
             times_out_waiting: names.2,
+            as_original: false,
             target: None,
             new_state: names.0,
             auto_target_state: names.1,
@@ -517,7 +518,7 @@ pub fn log() -> impl Strategy<Value = Vec<([i64; 2], Vec<Keyed>)>> {
     prop::collection::vec(entry, 1..40)
 }
 
-/// Usually the newest version; otherwise the first, which lacks the later features.
+/// Usually the newest version; otherwise the last one without return states, or the first, which lacks the later features.
 pub fn cluster_version() -> impl Strategy<Value = u32> {
-    prop_oneof![3 => Just(version::NEWEST), 1 => Just(version::FIRST)]
+    prop_oneof![3 => Just(version::NEWEST), 1 => Just(version::RETURN_STATES.since - 1), 1 => Just(version::FIRST)]
 }

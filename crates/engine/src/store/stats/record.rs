@@ -104,6 +104,17 @@ pub(super) fn record_first_failure(open: &mut OpenMinute, change: &Change) {
     }
 }
 
+/// Counts a timeout that is no failure, because no worker held the task.
+pub(super) fn record_wait_timeout(open: &mut OpenMinute, change: &Change) {
+    if let Change::TimeOut { before, after } = change
+        && !before.is_in_flight()
+        && !after.is_dead()
+        && let Some(cell) = open.cell_mut(lane_of(before))
+    {
+        cell.add(Event::WaitTimedOut);
+    }
+}
+
 /// Counts the start or end of a delay, and records a worker's first claim.
 pub(super) fn record_details(open: &mut OpenMinute, change: &Change, now_ns: i64) {
     let (before, after) = change.live_rows();
@@ -182,7 +193,7 @@ fn record_timeout(open: &mut OpenMinute, before: &Task, after: &Task) {
     if let Some(cell) = open.cell_mut(lane_of(before)) {
         cell.add(Event::TimedOut);
         // After a timeout, the task returns to its previous state unless it has no attempts left.
-        if after.current_state != before.auto_target_state {
+        if *after.current_state == *DEAD && after.current_state != before.auto_target_state {
             cell.add(Event::Dead);
         }
     }
@@ -197,7 +208,8 @@ fn record_timeout(open: &mut OpenMinute, before: &Task, after: &Task) {
 fn record_failure(open: &mut OpenMinute, before: &Task, after: &Task, now_ns: i64) {
     record_end(open, (before, after), now_ns, Some(Event::Failed));
     // After a failure, the task returns to its previous state unless it has no attempts left.
-    if after.current_state != before.auto_target_state
+    if *after.current_state == *DEAD
+        && after.current_state != before.auto_target_state
         && let Some(cell) = open.cell_mut(lane_of(before))
     {
         cell.add(Event::Dead);

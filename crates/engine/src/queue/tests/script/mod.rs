@@ -166,6 +166,8 @@ scripts!(
     runs,
     runs_shared,
     retries,
+    return_states,
+    return_states_stored,
     retry_default_cap,
     retry_fallback,
     retry_timestamps,
@@ -195,6 +197,8 @@ scripts!(
     two_clocks,
     timeout_steps,
     timeout_waiting,
+    undo_claim,
+    unique_canceled,
     unique_functions,
     unique_key,
     unique_key_of_the_dead,
@@ -510,6 +514,13 @@ impl Script {
                 }),
                 message: args.take_key("message").unwrap_or_default().into(),
                 worker_id: read_number(args, "worker_id")?.try_into()?,
+                is_undelivered: false,
+            }),
+            "undo_claim" => Kind::UndoClaim(durable::UndoClaim {
+                claim_key: args
+                    .take_key("claim_key")
+                    .map(|key| super::request_key(key, 0, 0)),
+                leases: vec![self.read_target(args)?],
             }),
             "update" => {
                 let auto = args.take_key("auto");
@@ -517,6 +528,7 @@ impl Script {
                     target: Some(self.read_target(args)?),
                     new_state: args.take_key("to").unwrap_or("updated").into(),
                     times_out_waiting: auto.is_some(),
+                    as_original: read_number(args, "as_original")? > 0,
                     auto_target_state: auto.unwrap_or("updated-working").into(),
                     timeout_s: read_number(args, "timeout")?,
                     priority: read_number(args, "priority")?,
