@@ -37,9 +37,10 @@ impl Fixture {
     /// Checks that the data still has its effects.
     pub async fn check(mut self) {
         self.assert_retry_waits_behind_later_task().await;
-        self.assert_keyless_hold_skips_its_worker().await;
+        self.assert_handlers_continue().await;
         self.assert_imported_death_is_requeued().await;
         self.assert_caught_error_is_replayed().await;
+        self.assert_tasks_return_to_their_state().await;
     }
 
     async fn submit(&mut self, queue: &str, fields: Value) -> Task {
@@ -96,9 +97,9 @@ impl Fixture {
         }
     }
 
-    async fn assert_keyless_hold_skips_its_worker(&mut self) {
-        assert_eq!(self.claim_as("keyless", "keyless").await, None);
-        assert!(self.claim_as("other", "keyless").await.is_some());
+    async fn assert_handlers_continue(&mut self) {
+        assert_eq!(self.claim_as("other", "keyless").await.unwrap().attempt, 2);
+        assert_eq!(self.claim_as("other", "stopping").await, None);
     }
 
     async fn fill_with_imported_death(&mut self) {
@@ -151,5 +152,20 @@ impl Fixture {
         let expiring = json!({"auto_target_state": "charging", "timeout": 1});
         let task = self.submit("timed-out", expiring).await;
         wait_for_state(&mut self.base.api, &task, "charging").await;
+    }
+
+    async fn assert_tasks_return_to_their_state(&mut self) {
+        let filter = json!({"queue": self.base.queue("checkpoint")});
+        let client = &mut self.base.api.client;
+        let running = call!(client, list_tasks, {"filter": filter})
+            .tasks
+            .remove(0);
+        call!(client, fail_task, {"uuid": running.task.unwrap().uuid, "attempt": 1});
+        self.requeue("stranded", "submitted-working-working").await;
+        self.requeue("dead-letter", "dead").await;
+        self.requeue("timed-out", "charging").await;
+        for queue in ["checkpoint", "stranded", "dead-letter", "timed-out"] {
+            assert!(self.base.claim(queue).await.is_some(), "{queue}");
+        }
     }
 }

@@ -142,6 +142,8 @@ fn added_fields_len(task: &Task) -> usize {
         stopping_attempt: _,
         queued_ns: _,
         retry_at_ns: _,
+        return_states: _,
+        claim_retries: _,
     } = &*task.extras;
     let start_by_ns = start_by.map_or(0, |start_by| start_by.wall_ns);
     numbers_len(&[(20, (*keeps_result).into()), (21, start_by_ns)])

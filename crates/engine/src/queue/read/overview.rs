@@ -16,7 +16,7 @@ use crate::queue::limits::rate_limit;
 use crate::store::counts::{BlockedCounts, Queues};
 use crate::store::queue_sizes::{QueueSizes, SizeSummary, StoredBytes};
 use crate::store::rows::{Name, is_custom_state, is_reply_queue};
-use crate::store::stats::{Event, Resolution, SubjectKind, Window};
+use crate::store::stats::{Resolution, SubjectKind, Window};
 use crate::store::{StoreError, View};
 
 const MINUTE_NS: i64 = 60_000_000_000;
@@ -372,6 +372,7 @@ impl Overview {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::stats::Event;
     use crate::store::stats::StatsCell;
 
     fn snapshot_of(queues: &[(&str, u64, u64)]) -> OverviewSnapshot {

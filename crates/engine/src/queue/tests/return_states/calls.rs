@@ -145,10 +145,7 @@ impl User {
             | Call::RequeueTo(state)
             | Call::OperatorMoves(state) => state,
             Call::CompleteWithNext(_) => "invoice",
-            // A task that was claimed from `dead` may have been held under the name of a stage.
-            Call::Checkpoint(_) if !task.is_in_flight() => {
-                &self.claimed.as_ref().unwrap().current_state
-            }
+            Call::Checkpoint(style) if !task.is_in_flight() => self.named_by_late_checkpoint(style),
             _ => "",
         };
         if let Some(stage) = STAGES.into_iter().find(|stage| *stage == named) {
@@ -162,6 +159,16 @@ impl User {
             }
             Call::CompleteWithNext(_) => (self.claimed, self.has_expiry) = (None, false),
             _ => {}
+        }
+    }
+
+    /// A task can be held under the name of a stage, or of `dead`. Its late checkpoint is then the same request as a move to
+    /// that stage, or as a dead letter with a return state.
+    fn named_by_late_checkpoint(&self, style: Style) -> &str {
+        let claimed = self.claimed.as_ref().unwrap();
+        match (&*claimed.current_state, style) {
+            ("dead", Style::BothStates) => &claimed.auto_target_state,
+            (state, _) => state,
         }
     }
 

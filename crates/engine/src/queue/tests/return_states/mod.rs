@@ -4,12 +4,16 @@
 //! requeue returns a dead task there.
 
 mod calls;
+pub mod model;
 
 use calls::{CALLS, Call, SUBMITS, User};
 
 use crate::version;
 
-const SEQUENCE_LENGTH: usize = 4;
+/// The calls after the submit, or after the submit and an ordinary claim. Each further call takes twenty times as long.
+fn sequence_length() -> usize {
+    std::env::var("CORNDOGS_SEQUENCE_LENGTH").map_or(3, |length| length.parse().unwrap())
+}
 
 #[derive(Default)]
 struct Findings {
@@ -31,7 +35,7 @@ fn settled_state(mut user: User) -> String {
     state
 }
 
-fn explore(user: &User, calls: &mut Vec<Call>, findings: &mut Findings) {
+fn explore(user: &User, calls: &mut Vec<Call>, length: usize, findings: &mut Findings) {
     findings.sequences += 1;
     let state = settled_state(user.clone());
     if state != user.stage {
@@ -39,7 +43,8 @@ fn explore(user: &User, calls: &mut Vec<Call>, findings: &mut Findings) {
         let finding = format!("{calls:?} leaves it in {state}, not in {stage}");
         return findings.stranded.push(finding);
     }
-    if calls.len() > SEQUENCE_LENGTH {
+    let is_claimed_first = matches!(calls[..], [Call::Submit(_, 0), Call::Claim("", ""), ..]);
+    if calls.len() > length + usize::from(is_claimed_first) {
         return;
     }
     for call in CALLS {
@@ -47,7 +52,7 @@ fn explore(user: &User, calls: &mut Vec<Call>, findings: &mut Findings) {
         // Without the call that changed nothing, this is a shorter sequence.
         if next.perform(call) {
             calls.push(call);
-            explore(&next, calls, findings);
+            explore(&next, calls, length, findings);
             calls.pop();
         }
     }
@@ -58,9 +63,10 @@ fn explore(user: &User, calls: &mut Vec<Call>, findings: &mut Findings) {
 fn no_sequence_of_calls_strands_a_task() {
     let mut findings = Findings::default();
     for submit in SUBMITS {
-        let mut user = User::new(version::NEWEST);
+        let mut user =
+            User::new(std::env::var("V").map_or(version::NEWEST, |v| v.parse().unwrap()));
         assert!(user.perform(submit));
-        explore(&user, &mut vec![submit], &mut findings);
+        explore(&user, &mut vec![submit], sequence_length(), &mut findings);
     }
     let Findings {
         sequences,

@@ -25,7 +25,10 @@ impl StateRoles {
 
     fn enter(&mut self, stage: &str) {
         if stage != "dead" {
-            self.working = self.working.take().filter(|_| self.stage.as_deref() == Some(stage));
+            self.working = self
+                .working
+                .take()
+                .filter(|_| self.stage.as_deref() == Some(stage));
             self.stage = Some(stage.into());
             self.stages.insert(stage.into());
         }
@@ -37,7 +40,8 @@ impl StateRoles {
 
     fn is_derived(&self, state: &str) -> bool {
         let stem = state.strip_suffix("-working");
-        !self.stages.contains(state) && stem.is_some_and(|it| it == "dead" || self.is_only_leased(it))
+        !self.stages.contains(state)
+            && stem.is_some_and(|it| it == "dead" || self.is_only_leased(it))
     }
 
     fn is_working(&self, state: &str) -> bool {
@@ -51,22 +55,34 @@ impl StateRoles {
 
     /// The state in which a lease ends, unless the task dies.
     pub fn return_state(&self, row: &Row) -> String {
-        let stage = self.stage.clone().filter(|_| row.is_held() && row.is_for_workers());
+        let stage = self
+            .stage
+            .clone()
+            .filter(|_| row.is_held() && row.is_for_workers());
         stage.unwrap_or(row.target.clone())
     }
 
     /// Where a requeue returns a waiting task that has left its stage.
     pub fn displaced(&self, row: &Row) -> Option<States> {
         let stage = self.stage.as_ref().filter(|stage| **stage != row.state)?;
-        let states = self.hidden.clone().unwrap_or(self.with_working_state(stage));
+        let states = self
+            .hidden
+            .clone()
+            .unwrap_or(self.with_working_state(stage));
         (!row.is_held() && !row.is_dead() && states.0 != row.state).then_some(states)
     }
 
     pub fn expected(&self, row: &Row) -> Option<States> {
         let is_named = !["dead", "dead-working"].contains(&&*row.target);
         let stage = match (row.is_held(), row.is_dead()) {
-            (true, _) if row.target != "dead" => return Some((self.return_state(row), row.state.clone())),
-            (false, false) => return self.displaced(row).or(Some((row.state.clone(), row.target.clone()))),
+            (true, _) if row.target != "dead" => {
+                return Some((self.return_state(row), row.state.clone()));
+            }
+            (false, false) => {
+                return self
+                    .displaced(row)
+                    .or(Some((row.state.clone(), row.target.clone())));
+            }
             _ if self.hidden.is_some() => return self.hidden.clone(),
             _ if is_named && (self.stage.is_none() || !self.is_working(&row.target)) => &row.target,
             _ => self.stage.as_ref()?,
@@ -109,7 +125,9 @@ impl StateRoles {
             _ if row.state == before.state => {}
             "updated" => self.enter(&row.state),
             "requeued" if !self.is_derived(&row.state) => self.enter(&row.state),
-            _ if is_expiry && !self.stages.contains(&row.state) => self.working = Some(row.state.clone()),
+            _ if is_expiry && !self.stages.contains(&row.state) => {
+                self.working = Some(row.state.clone())
+            }
             _ if !self.is_working(&row.state) => self.enter(&row.state),
             _ => {}
         }

@@ -368,6 +368,7 @@ pub fn print_settings(settings: &durable::QueueSettings) -> Result<String> {
 
 pub fn print_rejection(refusal: &Rejection) -> String {
     match refusal {
+        Rejection::LateCheckpoint { state, .. } => format!("refused: no longer held in {state}"),
         Rejection::StaleAttempt {
             uuid,
             attempt,

@@ -210,10 +210,16 @@ impl Inboxes {
     fn follow_key(&mut self, view: &impl View, before: &Task) {
         let holder = view.unique_key_holder(&before.queue, &before.extras.unique_key);
         if let Some(heir) = holder.unwrap().filter(|uuid| *uuid != before.uuid)
-            && before.is_dead()
+            && (before.is_dead()
+                || view
+                    .live(before.uuid)
+                    .unwrap()
+                    .is_some_and(|it| it.is_dead()))
         {
-            let unread = std::mem::take(&mut self.0.entry(before.uuid).or_default().0);
-            self.0.entry(heir).or_default().0.extend(unread);
+            let mut unread = std::mem::take(&mut self.0.entry(before.uuid).or_default().0);
+            let own = &mut self.0.entry(heir).or_default().0;
+            unread.append(own);
+            *own = unread;
         }
     }
 
