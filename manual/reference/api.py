@@ -7,7 +7,6 @@ from google.protobuf.descriptor_pb2 import (
     EnumDescriptorProto,
     FieldDescriptorProto,
     FileDescriptorProto,
-    ServiceDescriptorProto,
 )
 
 from manual.anchors import anchor
@@ -16,39 +15,64 @@ from manual.reference.protos import ProtoFile, public_files
 from manual.reference.roles import Roles
 from manual.reference.source import SourceError
 
+# The calls that the page begins with, each with its purpose.
+CORE_CALLS = {
+    "SubmitTask": "A producer adds a task to a queue.",
+    "GetNextTask": "A worker claims a task, which starts a lease.",
+    "ExtendTask": "The worker sends a heartbeat, which extends the lease.",
+    "UpdateTask": "The worker saves a checkpoint, or moves the task to its next stage.",
+    "CompleteTask": "The worker reports success.",
+    "FailTask": "The worker reports a failure, and the task is retried or becomes dead.",
+    "ReleaseTask": "The worker returns the task without a failure, for example when it shuts down.",
+    "CancelTask": "A client cancels a task.",
+    "GetTaskStateByID": "A client reads a task.",
+}
+
 
 def parts() -> dict[str, str]:
     """Returns the generated parts of the page."""
     files, roles = public_files(), Roles()
-    calls = {method.name for file in files for service in file.descriptor.service for method in service.method}
-    if calls != roles.calls():
-        raise SourceError(f"the proto files and the routes differ in these calls: {sorted(calls ^ roles.calls())}")
+    calls = {name: section for file in files for name, section in _calls(file, roles)}
+    if calls.keys() != roles.calls():
+        different = sorted(calls.keys() ^ roles.calls())
+        raise SourceError(f"the proto files and the routes differ in these calls: {different}")
+    messages = {name: section for file in files for name, section in _messages(file)}
+    core = []
+    for name in CORE_CALLS:
+        core += [calls.pop(name), messages.pop(f"{name}Request"), messages.pop(f"{name}Response")]
+    core.append(messages.pop("Task"))
+    index = [(f"[{name}](#{anchor(name)})", purpose) for name, purpose in CORE_CALLS.items()]
     return {
-        "services": markup.blocks(*(block for file in files for block in _services(file, roles))),
-        "messages": markup.blocks(*sorted(section for file in files for section in _messages(file))),
+        "core": markup.blocks(markup.table(["Call", "Purpose"], index), *core),
+        "services": markup.blocks(*(block for file in files for block in _services(file, calls))),
+        "messages": markup.blocks(*sorted(messages.values())),
         "enums": markup.blocks(*sorted(section for file in files for section in _enums(file))),
     }
 
 
-def _services(file: ProtoFile, roles: Roles) -> Iterator[str]:
+def _services(file: ProtoFile, calls: dict[str, str]) -> Iterator[str]:
     for index, service in enumerate(file.descriptor.service):
-        path = (FileDescriptorProto.SERVICE_FIELD_NUMBER, index)
         yield f"## {service.name}"
-        yield from markup.paragraphs(file.comment(*path))
+        yield from markup.paragraphs(file.comment(FileDescriptorProto.SERVICE_FIELD_NUMBER, index))
         yield f"Defined in [{file.descriptor.name}](../../proto/{file.descriptor.name})."
-        for position, method in enumerate(service.method):
-            yield f"### {method.name}"
-            yield from markup.paragraphs(file.comment(*path, ServiceDescriptorProto.METHOD_FIELD_NUMBER, position))
-            facts = [
-                f"- Path: `/{file.descriptor.package}.{service.name}/{method.name}`",
-                f"- Request: {'stream of ' * method.client_streaming}{_type_link(method.input_type)}",
-                f"- Response: {'stream of ' * method.server_streaming}{_type_link(method.output_type)}",
-                f"- Required role: {roles.describe(method.name)}",
-            ]
-            yield "\n".join(facts)
+        if any(method.name in CORE_CALLS for method in service.method):
+            yield "This service has the [core calls](#core-calls), and the following ones."
+        yield from (calls[method.name] for method in service.method if method.name not in CORE_CALLS)
 
 
-def _messages(file: ProtoFile) -> Iterator[str]:
+def _calls(file: ProtoFile, roles: Roles) -> Iterator[tuple[str, str]]:
+    for call in file.calls():
+        method = call.method
+        facts = [
+            f"- Path: `{call.path}`",
+            f"- Request: {'stream of ' * method.client_streaming}{_type_link(method.input_type)}",
+            f"- Response: {'stream of ' * method.server_streaming}{_type_link(method.output_type)}",
+            f"- Required role: {roles.describe(method.name)}",
+        ]
+        yield method.name, markup.blocks(f"### {method.name}", *markup.paragraphs(call.comment), "\n".join(facts))
+
+
+def _messages(file: ProtoFile) -> Iterator[tuple[str, str]]:
     for index, message in enumerate(file.descriptor.message_type):
         if message.enum_type or not all(nested.options.map_entry for nested in message.nested_type):
             raise SourceError(f"{message.name} has nested types, which {__name__} does not support")
@@ -68,7 +92,8 @@ def _messages(file: ProtoFile) -> Iterator[str]:
             for position, oneof in enumerate(message.oneof_decl)
             if (comment := file.comment(*path, DescriptorProto.ONEOF_DECL_FIELD_NUMBER, position))
         ]
-        yield markup.blocks(f"### {message.name} message", *markup.paragraphs(file.comment(*path)), *oneofs, fields)
+        introduction = markup.paragraphs(file.comment(*path))
+        yield message.name, markup.blocks(f"### {message.name} message", *introduction, *oneofs, fields)
 
 
 def _enums(file: ProtoFile) -> Iterator[str]:

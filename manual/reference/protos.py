@@ -1,9 +1,16 @@
 """Compiles the public proto files into descriptors with their comments."""
 
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
-from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
+from google.protobuf.descriptor_pb2 import (
+    FileDescriptorProto,
+    FileDescriptorSet,
+    MethodDescriptorProto,
+    ServiceDescriptorProto,
+)
 from grpc_tools import protoc
 
 from manual import ROOT
@@ -11,6 +18,15 @@ from manual.reference.source import SourceError
 
 _PROTOS = ROOT / "proto"
 _PUBLIC = ("corndogs/v1alpha1/*.proto", "corndogs/cluster/v1alpha1/*.proto", "keda/*.proto")
+
+
+class Call(NamedTuple):
+    """A method of a service."""
+
+    service: str
+    method: MethodDescriptorProto
+    path: str
+    comment: str
 
 
 class ProtoFile:
@@ -26,6 +42,14 @@ class ProtoFile:
     def comment(self, *path: int) -> str:
         """Returns the comment of an element. Its path alternates between field numbers of descriptors and indexes."""
         return "\n".join(line.removeprefix(" ") for line in self._comments.get(path, "").splitlines())
+
+    def calls(self) -> Iterator[Call]:
+        """Returns the methods of the file's services."""
+        for index, service in enumerate(self.descriptor.service):
+            methods = (FileDescriptorProto.SERVICE_FIELD_NUMBER, index, ServiceDescriptorProto.METHOD_FIELD_NUMBER)
+            for position, method in enumerate(service.method):
+                path = f"/{self.descriptor.package}.{service.name}/{method.name}"
+                yield Call(service.name, method, path, self.comment(*methods, position))
 
 
 def public_files() -> list[ProtoFile]:

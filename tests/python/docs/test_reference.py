@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from servers import BINARY, PATIENCE, ROOT, environment
 
-from manual.reference import commands, errors, markup, metrics, options, pages, protos, source, values
+from manual.reference import api, commands, errors, markup, metrics, options, pages, protos, source, values
 from manual.reference.roles import Roles
 
 SERVICE = "/corndogs.v1alpha1.CorndogsService"
@@ -151,3 +151,19 @@ def test_comments_are_escaped_outside_code_spans():
         markup.prose("<state>-working, a*b, max_waiting\n and `<a*>`")
         == r"&lt;state>-working, a\*b, max_waiting and `<a*>`"
     )
+
+
+def test_api_page_begins_with_the_core_calls_and_describes_every_field_that_they_use():
+    page = (pages.DIRECTORY / "api.md").read_text(encoding="utf-8")
+    sections = dict(re.findall(r"^### (.+)\n((?:(?!#).*\n)*)", page, re.MULTILINE))
+    core = [heading for call in api.CORE_CALLS for heading in (call, f"{call}Request message", f"{call}Response message")]
+    assert list(sections)[: len(core) + 1] == [*core, "Task message"]
+
+    pending, rows = set(core) - set(api.CORE_CALLS), {}
+    while pending:
+        heading = pending.pop()
+        rows[heading] = re.findall(r"^\| `(\w+)` \| \d+ \| (.+?) \|(.*)\|$", sections[heading], re.MULTILINE)
+        assert rows[heading], heading
+        pending |= {f"{name} message" for name in re.findall(r"\[(\w+)\]\(#\w+-message\)", sections[heading])} - rows.keys()
+    assert "RetryBackoff message" in rows
+    assert [f"{heading}: {field}" for heading in rows for field, _, text in rows[heading] if not text.strip()] == []
