@@ -1,4 +1,4 @@
-"""Writes the pages of docs/reference. Needs the packages of tests/python/requirements-full.txt."""
+"""Writes the pages and the OpenAPI file of docs/reference. Needs the packages of tests/python/requirements-full.txt."""
 
 import argparse
 import sys

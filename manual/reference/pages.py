@@ -7,7 +7,7 @@ from pathlib import Path
 
 from manual import ROOT
 from manual.anchors import anchor
-from manual.reference import api, commands, errors, metrics, options, values
+from manual.reference import api, commands, errors, metrics, openapi, options, values
 from manual.reference.source import SourceError
 
 DIRECTORY = ROOT / "docs" / "reference"
@@ -23,11 +23,14 @@ _PARTS: dict[str, Callable[[Path], dict[str, str]]] = {
     "errors.md": lambda _: errors.parts(),
     "limits.md": lambda _: {},
 }
-NAMES = list(_PARTS)
+OPENAPI = "openapi.json"
+NAMES = [*_PARTS, OPENAPI]
 
 
 def render(name: str, binary: Path) -> str:
     """Returns the text of a page. In its template, `{{UNIT FILE NAME}}` is a number from the Rust code."""
+    if name == OPENAPI:
+        return openapi.document(COMMAND)
     parts = _PARTS[name](binary)
 
     def fill(placeholder: re.Match[str]) -> str:

@@ -77,6 +77,11 @@ def test_every_page_is_in_llms_txt(site):
         assert read(site / page) in full, page
 
 
+def test_openapi_file_is_published_and_linked(site):
+    assert read(site / "reference/openapi.json") == read(ROOT / "docs/reference/openapi.json")
+    assert 'href="../../reference/openapi.json"' in html(site, "guides/http-api.md")
+
+
 def test_anchors_equal_githubs(site):
     for page, path in PAGES.items():
         text = re.sub(r"^```.*?^```", "", read(path), flags=re.DOTALL | re.MULTILINE)
