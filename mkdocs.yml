@@ -135,6 +135,7 @@ nav:
       - ARCHITECTURE.md
       - tests/README.md
   - Writing a client:
+      - guides/grpc.md
       - proto/worker-protocol.md
       - proto/step-order.md
       - proto/records.md

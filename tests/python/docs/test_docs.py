@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from document_reader import DOCUMENTS, NOT_RUN, WITH_DATABASE, Reader, blocks, read
+from document_reader import DOCUMENTS, NOT_RUN, ORDER_PIPELINES, WITH_DATABASE, Reader, blocks, read
 from servers import BINARY, ROOT, Cluster, Server, metric
 
 GENERATED_CLIENT = """
@@ -38,7 +38,7 @@ def test_the_rust_hello_example_processes_its_task(nodes, tmp_path):
     [
         pytest.param(document, marks=[] if document == "README.md" else [pytest.mark.slow])
         for document in DOCUMENTS
-        if document not in WITH_DATABASE
+        if document not in [*WITH_DATABASE, *ORDER_PIPELINES.values()]
     ],
 )
 def test_what_a_document_shows_works(document, nodes, tmp_path):

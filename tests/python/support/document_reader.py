@@ -24,6 +24,12 @@ FILES = [
 DOCUMENTS = [str(path.relative_to(ROOT)) for pattern in FILES for path in sorted(ROOT.glob(pattern))]
 # These have tests of their own.
 WITH_DATABASE = ["docs/operations/import.md", "docs/guides/outbox.md"]
+# test_order_pipeline.py follows these.
+ORDER_PIPELINES = {
+    "python": "docs/guides/grpc.md",
+    "java": "examples/orders-java/README.md",
+    "php": "examples/orders-php/README.md",
+}
 
 # How the blocks begin that are not run, and why they aren't.
 NOT_RUN = {
