@@ -42,7 +42,7 @@ planted_patches() {
 }
 
 shell_scripts() {
-    "$venv/bin/shellcheck" --external-sources --exclude SC2329 .ci/run {.ci,packaging,cluster,statefulset,tests,examples,clients/python,clients/ruby}/*.sh
+    "$venv/bin/shellcheck" --external-sources --exclude SC2329 .ci/run {.ci,packaging,cluster,statefulset,tests,examples,examples/orders-java,clients/python,clients/ruby}/*.sh
 }
 
 dependency_features() {

@@ -10,12 +10,13 @@
 #   macos             checks on Linux that the server and the core tests compile for macOS
 #   packages          builds the release into dist/, installs each package, and runs a task with it
 #   compatibility     the previous release's clusters, clients and tests
+#   plain-api         the Java and PHP examples, and the gRPC guide's worker through leader kills and rolling restarts
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/parts.sh
 
 export CI=true
-all_parts=(gate seeds lowest-versions macos packages compatibility)
+all_parts=(gate seeds lowest-versions macos packages compatibility plain-api)
 
 usage() {
     sed -n '2,/^set/s/^# \{0,1\}//p' tests/release.sh
@@ -52,6 +53,21 @@ packages() {
 
 compatibility() {
     tests/reliability.sh compatibility
+}
+
+# The Debian packages are those that the examples' READMEs name.
+plain-api() {
+    local target python debian_packages
+    target=$(target_directory)
+    python=$target/venv-tests/bin/python
+    read -ra debian_packages <<<"$(sed -n 's/^apt-get install --no-install-recommends //p' examples/orders-*/README.md | xargs)"
+    apt-get update -qq
+    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${debian_packages[@]}" >/dev/null
+    tests/install.sh "$target/venv-tests" --python
+    cargo build
+    export CORNDOGS_BIN=$target/debug/corndogs
+    CORNDOGS_TEST_PIPELINES="java php" "$python" -m pytest -q -p no:cacheprovider tests/python/docs/test_order_pipeline.py
+    "$python" tests/grpc_failover.py
 }
 
 in_new_copy() {
