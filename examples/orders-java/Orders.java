@@ -155,13 +155,14 @@ public final class Orders {
       throw new Stopping();
     }
     var request = ExtendTaskRequest.newBuilder().setUuid(task.getUuid()).setAttempt(task.getAttempt());
+    request.setCurrentState(task.getCurrentState()); // Detects an expired lease.
     change(() -> withNewKey().extendTask(request.build()).hasTask());
   }
 
   /** An empty payload keeps the task's payload. An omitted priority would become 0. */
   private void update(Task task, String state, ByteString payload) throws LeaseLost {
     var request = UpdateTaskRequest.newBuilder().setUuid(task.getUuid()).setAttempt(task.getAttempt());
-    request.setNewState(state).setPayload(payload).setPriority(task.getPriority());
+    request.setCurrentState(task.getCurrentState()).setNewState(state).setPayload(payload).setPriority(task.getPriority());
     change(() -> withNewKey().updateTask(request.build()).hasTask());
   }
 

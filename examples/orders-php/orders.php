@@ -121,14 +121,19 @@ function heartbeat(array $task): void
     if (Stopping::$isRequested) {
         throw new Stopping();
     }
-    change($task, 'ExtendTask');
+    // The state detects an expired lease.
+    change($task, 'ExtendTask', ['currentState' => $task['currentState']]);
 }
 
 /** An empty payload keeps the task's payload. An omitted priority would become 0. */
 function update(array $task, string $state, string $payload = ''): void
 {
-    $fields = ['newState' => $state, 'payload' => base64_encode($payload), 'priority' => $task['priority'] ?? 0];
-    change($task, 'UpdateTask', $fields);
+    change($task, 'UpdateTask', [
+        'currentState' => $task['currentState'],
+        'newState' => $state,
+        'payload' => base64_encode($payload),
+        'priority' => $task['priority'] ?? 0,
+    ]);
 }
 
 function payload(array $task): string
