@@ -34,8 +34,9 @@ FAULTS = (
 SWEEP_ALLOWANCE = 1 / 3
 
 # Submits orders with the guide's function until SIGTERM, and repeats a failed call as the guide instructs.
+# It slows down while the workers are behind, so that no backlog builds up on a busy machine.
 SUBMITTER = """
-import itertools, signal, time
+import itertools, pathlib, signal, sys, time
 import grpc
 from lease import stopping
 from submit import submit
@@ -50,6 +51,8 @@ for number in itertools.takewhile(lambda _: not stopping.is_set(), itertools.cou
             print("submit failed", error.code(), error.details(), flush=True)
             time.sleep(1)
     time.sleep(0.15)
+    while number - pathlib.Path(sys.argv[1]).read_text().count("notified") > 20 and not stopping.is_set():
+        time.sleep(0.15)
 """
 
 
@@ -67,7 +70,7 @@ def restart(cluster: Cluster, node: int, shop: Session) -> None:
 
 def run_load(cluster: Cluster, shop: Session, rounds: int) -> None:
     (shop.pipeline.home / "generated/submitter.py").write_text(SUBMITTER, encoding="utf-8")
-    submitter = shop.start("exec python generated/submitter.py")
+    submitter = shop.start(f"exec python generated/submitter.py {shop.log}")
     workers = [(stage, shop.start_worker(stage)) for stage in STAGES * WORKERS_PER_STAGE]
     wait_for_progress(shop)
     for number in range(1, rounds + 1):
