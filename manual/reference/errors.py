@@ -36,7 +36,7 @@ _CODES = {
     "PERMISSION_DENIED": ("The caller lacks the required role on the queue.", "No: grant the role first."),
     "RESOURCE_EXHAUSTED": (
         "The queue is full (tasks or bytes), the caller or the cluster has reached a limit, or the message is too large.",
-        "Yes, once capacity is available; a message that is too large fails again.",
+        "Yes if it has a [reason](#error-reasons), once capacity is available; a message that is too large fails again.",
     ),
     "FAILED_PRECONDITION": (
         "The lease was lost to a later attempt, or the state of the task or the cluster does not allow the change.",

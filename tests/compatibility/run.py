@@ -98,6 +98,8 @@ def old_server(release: Release, results: Results) -> None:
     variables = {"CORNDOGS_TEST_SERVER": "" if "string capabilities" in protocol else "released"}
     messages = {"handler_reports": "HandlerReport", "step_order": "StepPoll", "abandoned_handlers": "AbandonedHandlers"}
     messages["strict_cancel"] = messages["abandoned_handlers"]
+    # This phrase first appears in the protocol of 0.6.0.
+    messages["canceled_keys"] = "displaced or next"
     variables["CORNDOGS_TEST_SERVER_LACKS"] = " ".join(name for name in messages if messages[name] not in protocol)
     run_pytest(results, CURRENT, "tests/clients", server=release.binary, worker=current_binary(), **variables)
 
