@@ -98,9 +98,11 @@ def old_server(release: Release, results: Results) -> None:
     variables = {"CORNDOGS_TEST_SERVER": "" if "string capabilities" in protocol else "released"}
     messages = {"handler_reports": "HandlerReport", "step_order": "StepPoll", "abandoned_handlers": "AbandonedHandlers"}
     messages["strict_cancel"] = messages["abandoned_handlers"]
-    # This phrase first appears in the protocol of 0.6.0.
-    messages["canceled_keys"] = "displaced or next"
-    variables["CORNDOGS_TEST_SERVER_LACKS"] = " ".join(name for name in messages if messages[name] not in protocol)
+    lacks = [name for name in messages if messages[name] not in protocol]
+    gates = release.tree.root / "crates/clock/src/version.rs"
+    if not gates.exists() or "CANCELED_HOLDERS" not in gates.read_text(encoding="utf-8"):
+        lacks.append("canceled_keys")
+    variables["CORNDOGS_TEST_SERVER_LACKS"] = " ".join(lacks)
     run_pytest(results, CURRENT, "tests/clients", server=release.binary, worker=current_binary(), **variables)
 
 

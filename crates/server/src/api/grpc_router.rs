@@ -100,8 +100,11 @@ impl GrpcRouter {
         let Some(answer) = answer(path) else {
             return Box::pin(async { Ok(Status::unimplemented("").into_http()) });
         };
+        // The command line compares the returned payloads with its own.
+        let agent = request.headers().get("user-agent");
+        let is_unlimited = agent.is_some_and(|agent| agent.as_bytes().starts_with(b"corndogs/"));
         Box::pin(async move {
-            let mut grpc = Grpc::new(RawCodec)
+            let mut grpc = Grpc::new(RawCodec { is_unlimited })
                 .max_decoding_message_size(max_message)
                 .max_encoding_message_size(usize::MAX);
             Ok(match answer {

@@ -36,16 +36,22 @@ pub enum CallHandler<S> {
 
 /// Encodes a message through a trait object.
 pub trait WriteMessage {
-    /// Appends the encoded message for a gRPC client, which may limit its size.
-    fn write(&mut self, buf: &mut EncodeBuf<'_>) -> Result<(), Status>;
+    /// Appends the encoded message.
+    fn write(&self, buf: &mut EncodeBuf<'_>) -> Result<(), Status>;
+
+    /// Shrinks the message to the size that a gRPC client accepts by default, if it has parts that can be omitted.
+    fn fit(&mut self);
 
     /// The encoded message.
     fn to_bytes(&self) -> Bytes;
 }
 
 impl<M: Message + 'static> WriteMessage for M {
-    fn write(&mut self, buf: &mut EncodeBuf<'_>) -> Result<(), Status> {
+    fn fit(&mut self) {
         response_limit::fit(self);
+    }
+
+    fn write(&self, buf: &mut EncodeBuf<'_>) -> Result<(), Status> {
         let written = self.encode(buf);
         written.map_err(|error| Status::internal(error.to_string()))
     }
@@ -81,7 +87,11 @@ pub fn box_reply_stream<M: Message + 'static>(
 }
 
 /// Passes requests through undecoded, and encodes responses of any type.
-pub struct RawCodec;
+#[derive(Clone, Copy)]
+pub struct RawCodec {
+    /// Whether the client is known to accept responses of any size.
+    pub is_unlimited: bool,
+}
 
 impl Codec for RawCodec {
     type Encode = Reply;
@@ -90,11 +100,11 @@ impl Codec for RawCodec {
     type Decoder = Self;
 
     fn encoder(&mut self) -> Self {
-        Self
+        *self
     }
 
     fn decoder(&mut self) -> Self {
-        Self
+        *self
     }
 }
 
@@ -103,6 +113,9 @@ impl Encoder for RawCodec {
     type Error = Status;
 
     fn encode(&mut self, mut reply: Reply, buf: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        if !self.is_unlimited {
+            reply.fit();
+        }
         reply.write(buf)
     }
 }

@@ -29,10 +29,9 @@ pub fn format_optional_task(task: Option<&Task>) -> String {
     task.map(text_format::format_task).unwrap_or_default()
 }
 
-/// Whether a submit returned an existing task with the same unique key but a different payload. A large response omits
-/// its payloads.
+/// Whether a submit returned an existing task with the same unique key but a different payload.
 pub fn is_other_task(asked: &SubmitTaskRequest, made: &Task) -> bool {
-    !asked.unique_key.is_empty() && !made.payload.is_empty() && asked.payload != made.payload
+    !asked.unique_key.is_empty() && asked.payload != made.payload
 }
 
 /// Submit a task to a queue

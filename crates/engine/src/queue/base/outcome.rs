@@ -627,9 +627,9 @@ pub enum Rejection {
         /// The limit.
         max_bytes: u64,
     },
-    /// An update that names neither an attempt nor a state would leave a task waiting in a working state.
+    /// An update or heartbeat that names neither an attempt nor a state would leave a task waiting in a working state.
     #[error(
-        "task {uuid} is no longer held in the state {state:?}, so a worker must drop it; send attempt with a checkpoint, or current_state to make the task wait in that state"
+        "task {uuid} is not held in the state {state:?}, and this call would make it wait there; a worker must drop the task, and should send attempt; to move it on purpose, send its current_state"
     )]
     LateCheckpoint {
         /// The task.

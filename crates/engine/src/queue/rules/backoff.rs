@@ -11,7 +11,7 @@ const NS_PER_S: i128 = 1_000_000_000;
 /// The maximum delay, which ends beyond the range of the clock.
 const MAX_DELAY_NS: i128 = i64::MAX as i128;
 /// The cap that the API stores for a backoff without one.
-const NO_CAP_S: i64 = 365 * 86_400;
+pub(crate) const NO_CAP_S: i64 = 365 * 86_400;
 
 /// The attempts that the client libraries send by default.
 pub const LIBRARY_ATTEMPTS: i64 = 25;

@@ -25,6 +25,7 @@ use crate::now::Now;
 use crate::proto::durable::{Submit, UniqueMode};
 use crate::queue::base::step::amend;
 use crate::queue::base::{interned_names, lookup, payloads};
+use crate::queue::limits::grouping;
 use crate::store::rows::{
     Costs, DEAD, Name, Predecessor, StepSource, Task, TaskCondition, TransitionKind,
 };
@@ -145,7 +146,7 @@ pub(crate) fn is_canceled(view: &impl View, task: &Task) -> bool {
     task.extras.cancellation.is_requested && view.has(version::CANCELED_HOLDERS)
 }
 
-/// Whether a submit and a task name different functions. Only a function that was renamed lists another by name.
+/// Whether a submit and a task name different functions, of which neither lists the other by name, as after a rename.
 fn is_of_other_function(view: &impl View, task: &Task, submit: &Submit) -> bool {
     let functions = function_of(submit).zip(task.extras.function());
     functions.is_some_and(|(function, other)| {
@@ -212,7 +213,7 @@ pub(crate) fn find_follower(
     Ok(view.live(uuid)?.filter(is_it))
 }
 
-fn waits_for(task: &Task, ahead: Uuid) -> bool {
+pub(crate) fn waits_for(task: &Task, ahead: Uuid) -> bool {
     let behind = task.extras.behind.as_ref();
     behind.is_some_and(|behind| behind.uuid == ahead)
 }
@@ -256,6 +257,9 @@ pub(crate) fn replace_payload(
             | TaskCondition::Dead { .. } => after.delay(now, submit.not_before_ns),
         }
     }
+    if view.has(version::ALIASED_KEYS) {
+        after = with_function_of(view, after, &submit);
+    }
     let costs = to_costs(view, submit.costs);
     if costs != after.extras.costs {
         after.extras = after.extras.with(|extras| extras.costs = costs);
@@ -271,6 +275,27 @@ pub(crate) fn replace_payload(
     (after, change)
 }
 
+/// A payload belongs to the function that submitted it, even if the task had another name of that function.
+fn with_function_of(view: &impl View, mut task: Task, submit: &Submit) -> Task {
+    let functions = function_of(submit).zip(task.extras.function());
+    if functions.is_none_or(|(function, other)| function == other) {
+        return task;
+    }
+    task.extras.edit(|extras| {
+        for key in ["function", SHARED_KEY] {
+            extras.metadata.remove(key);
+            let given = submit.metadata.get(key).cloned();
+            extras
+                .metadata
+                .extend(given.map(|value| (key.to_owned(), value)));
+        }
+    });
+    let regrouped = grouping::reassign_group(view, &task);
+    regrouped
+        .filter(|_| !task.is_in_holder_lane())
+        .unwrap_or(task)
+}
+
 /// Blocks a new task until `ahead`, which holds its unique key, has ended. Returns the change to `ahead`.
 pub(crate) fn enqueue_behind(task: &mut Task, ahead: Arc<Task>) -> Change {
     let behind = Predecessor {
@@ -283,6 +308,19 @@ pub(crate) fn enqueue_behind(task: &mut Task, ahead: Arc<Task>) -> Change {
     });
     task.block();
     amend(ahead, |extras| extras.follower = Some(task.uuid))
+}
+
+/// Makes the task that waits behind an ending one wait behind its continuation instead. Returns the change to `follower`.
+pub(crate) fn take_follower(continuation: &mut Task, follower: Arc<Task>) -> Change {
+    continuation
+        .extras
+        .edit(|extras| extras.follower = Some(follower.uuid));
+    amend(follower, |extras| {
+        extras
+            .behind
+            .iter_mut()
+            .for_each(|behind| behind.uuid = continuation.uuid);
+    })
 }
 
 /// The holder of a unique key that has ended, died or failed, and the task that waits behind it.

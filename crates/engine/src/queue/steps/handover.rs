@@ -27,7 +27,7 @@ pub(crate) fn continues(ending: &Task, next: &Submit) -> bool {
 }
 
 /// A function that has stopped handling cancellation must not pass one on indefinitely, so inheriting takes one step.
-fn inherits_cancellation(ending: &Task, function: Option<&String>) -> bool {
+pub(crate) fn inherits_cancellation(ending: &Task, function: Option<&String>) -> bool {
     let state = ending.extras.cancellation;
     state.is_handled
         && !state.is_inherited

@@ -5,6 +5,7 @@ use super::{failures, published, timeouts};
 use crate::proto::durable::{BeginStep, OnCancel, SaveStep, Signal, Target};
 use crate::queue::base::lookup::{Lookup, find_by_key, find_target};
 use crate::queue::base::step::Step;
+use crate::queue::rules::unique_keys;
 use crate::queue::{Outcome, Rejection};
 use crate::store::rows::{
     OpenWait, StepOrder, StepRow, StepSource, StepValue, TransitionKind, ValueDetails,
@@ -177,7 +178,7 @@ fn save_value(editor: &mut StepEditor, save: &SaveStep) -> Result<(), EditError>
     Ok(editor.write_with(&save.name, StepSource::Worker, save.value.clone(), details)?)
 }
 
-/// Looks up the task that holds a unique key or, without a key, the target.
+/// Looks up the task that holds a unique key or, without a key, the target. A canceled holder yields to its follower.
 pub(crate) fn find_recipient(
     view: &impl View,
     target: Option<&Target>,
@@ -186,7 +187,16 @@ pub(crate) fn find_recipient(
 ) -> Result<Lookup, StoreError> {
     match key {
         "" => find_target(view, target),
-        key => Ok(find_by_key(view, queue, key)?.map_or(Lookup::Nothing, Lookup::Live)),
+        key => {
+            let holder = find_by_key(view, queue, key)?;
+            let follower = match &holder {
+                Some(holder) if unique_keys::is_canceled(view, holder) => {
+                    unique_keys::find_follower(view, holder)?
+                }
+                _ => None,
+            };
+            Ok(follower.or(holder).map_or(Lookup::Nothing, Lookup::Live))
+        }
     }
 }
 

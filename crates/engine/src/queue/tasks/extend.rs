@@ -8,7 +8,7 @@ use crate::queue::base::interned_names;
 use crate::queue::base::lookup::{Lookup, find_unsuspended};
 use crate::queue::base::step::{Step, reject};
 use crate::queue::handlers::reports;
-use crate::queue::{Outcome, TaskRow};
+use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::{Progress, Task};
 use crate::store::{Change, StoreError, View};
 use crate::version;
@@ -22,6 +22,15 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
     let report = reports::of(view, extend.target.as_ref());
     if report.is_some() && !before.is_in_flight() {
         return Ok((Outcome::Task(None), Vec::new()));
+    }
+    let is_unidentified = extend.target.iter().all(|target| target.attempt == 0);
+    if is_unidentified
+        && extend.timeout_s > 0
+        && starts_expiry(&before)
+        && is_late(view, &extend, &before)
+    {
+        let (uuid, state) = (before.uuid, before.auto_target_state.clone());
+        return Ok(reject(Rejection::LateCheckpoint { uuid, state }));
     }
     let is_heartbeat = !extend.only_handler || !view.has(version::HANDLER_REPORTS);
     let mut after = match is_heartbeat {
@@ -39,7 +48,14 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
     })
 }
 
-/// Whether this is the heartbeat of a lease that has ended. It must not start a timeout, which would move the waiting task to
+/// Whether a timeout would be new, and would move a waiting task. That requires an auto target state that a client specified.
+fn starts_expiry(task: &Task) -> bool {
+    !task.is_in_flight()
+        && task.timeout_s == 0
+        && !interned_names::is_default_target_state(&task.current_state, &task.auto_target_state)
+}
+
+/// Whether this may be the heartbeat of a lease that has ended. It must not start a timeout, which would move the waiting task to
 /// its working state. Only a caller that names the task's state, and no attempt, means that.
 fn is_late(view: &impl View, extend: &Extend, task: &Task) -> bool {
     let mut target = extend.target.iter();
@@ -48,13 +64,9 @@ fn is_late(view: &impl View, extend: &Extend, task: &Task) -> bool {
 }
 
 fn to_extended(view: &impl View, now: Now, extend: Extend, before: &Task) -> Task {
-    // A waiting task times out only if a client specified its auto target state.
     let runs = before.is_in_flight()
-        || !interned_names::is_default_target_state(
-            &before.current_state,
-            &before.auto_target_state,
-        ) && !is_late(view, &extend, before)
-        || before.timeout_s > 0;
+        || before.timeout_s > 0
+        || starts_expiry(before) && !is_late(view, &extend, before);
     let knows_progress = view.has(version::PROGRESS);
     Task {
         timeout_s: match extend.timeout_s {

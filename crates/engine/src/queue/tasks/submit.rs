@@ -12,6 +12,7 @@ use crate::queue::base::{interned_names, lookup, payloads};
 use crate::queue::limits::{grouping, queue_limits};
 use crate::queue::rules::backoff;
 use crate::queue::rules::unique_keys::{self, HolderDecision};
+use crate::queue::steps::handover;
 use crate::queue::workflows::dependencies::{AuthorizedQueues, Dependencies};
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::keyed_limits::MAX_LIMIT_UNITS;
@@ -114,6 +115,13 @@ pub(crate) fn plan_with_default_run(
     if taken.is_some() {
         holder = None;
     }
+    let is_continued =
+        |ending: &Task| handover::inherits_cancellation(ending, submit.metadata.get("function"));
+    let canceled =
+        ending.filter(|ending| unique_keys::is_canceled(view, ending) && is_continued(ending));
+    // A continuation must compensate before the task that waits behind the canceled one starts.
+    let follower =
+        holder.take_if(|holder| canceled.is_some_and(|it| unique_keys::waits_for(holder, it.uuid)));
     let mut request_digest = 0;
     if submit.client_uuid {
         // A retry may come from another span of the submitter's trace.
@@ -122,7 +130,7 @@ pub(crate) fn plan_with_default_run(
         submit.metadata.extend(trace);
         if let Some(task) = lookup::find_by_uuid(view, uuid)? {
             let is_retry = task.request_digest == request_digest;
-            return Ok(plan_existing_uuid(task, is_retry, submit, holder));
+            return Ok(plan_existing_uuid(view, task, is_retry, submit, holder));
         }
     }
     let named = match Dependencies::take(view, &mut submit, &unseen, checked) {
@@ -162,12 +170,28 @@ pub(crate) fn plan_with_default_run(
         return Ok(SubmitPlan::Refused(refusal));
     }
     if let Some(ahead) = ahead {
+        let ahead = planned_row(&first, ahead);
         first.push(unique_keys::enqueue_behind(&mut task, ahead));
+    }
+    if let Some(follower) = follower {
+        let follower = planned_row(&first, follower);
+        first.push(unique_keys::take_follower(&mut task, follower));
     }
     Ok(SubmitPlan::New(NewTask {
         task: Arc::new(task),
         first,
     }))
+}
+
+/// A task's row after the planned changes, which may have made it a part of the new task.
+fn planned_row(changes: &[Change], task: Arc<Task>) -> Arc<Task> {
+    let mut rows = changes
+        .iter()
+        .rev()
+        .filter_map(|change| change.live_rows().1);
+    rows.find(|row| row.uuid == task.uuid)
+        .cloned()
+        .unwrap_or(task)
 }
 
 /// The task's uuid, if the submit is well formed.
@@ -204,18 +228,24 @@ fn starts_dead(view: &impl View, now: Now, submit: &Submit) -> bool {
 
 /// Plans a submit whose uuid already exists.
 fn plan_existing_uuid(
+    view: &impl View,
     task: TaskRow,
     is_retry: bool,
     submit: Submit,
     holder: Option<Arc<Task>>,
 ) -> SubmitPlan {
     let uuid = task.uuid;
+    let is_behind = |holder: &Task| {
+        unique_keys::waits_for(&task, holder.uuid) && view.has(version::CANCELED_HOLDERS)
+    };
     match holder {
-        Some(holder) if holder.uuid != uuid => SubmitPlan::Refused(Rejection::KeyTaken {
-            uuid,
-            unique_key: submit.unique_key.into(),
-            holder: holder.uuid,
-        }),
+        Some(holder) if holder.uuid != uuid && !is_behind(&holder) => {
+            SubmitPlan::Refused(Rejection::KeyTaken {
+                uuid,
+                unique_key: submit.unique_key.into(),
+                holder: holder.uuid,
+            })
+        }
         _ if is_retry => SubmitPlan::Existing(task),
         _ => SubmitPlan::Refused(Rejection::UuidTaken { uuid }),
     }
@@ -260,11 +290,11 @@ fn apply_retry_defaults(
         && view.has(version::DEFAULT_RETRY_CAPS)
         && let Some(given) = &mut submit.backoff
     {
-        let cap_s = backoff::with_default_cap((*given).into()).cap_s;
-        if cap_s != given.cap_s && given.jitter_percent == 0 && !view.has(version::EXACT_JITTER) {
+        let has_no_cap = given.cap_s == backoff::NO_CAP_S;
+        if has_no_cap && given.jitter_percent == 0 && !view.has(version::EXACT_JITTER) {
             given.jitter_percent = backoff::LIBRARY_BACKOFF.jitter_percent;
         }
-        given.cap_s = cap_s;
+        given.cap_s = backoff::with_default_cap((*given).into()).cap_s;
     }
 }
 

@@ -661,6 +661,10 @@ impl Model {
         let target = extend.target.as_ref().unwrap();
         let is_workers = target.attempt > 0 || target.current_state.is_empty();
         let is_late = self.version >= 9 && before.attempt > 0 && is_workers;
+        let has_no_timer = !before.is_held() && before.timeout == 0 && !before.is_for_workers();
+        if is_late && has_no_timer && target.attempt == 0 && extend.timeout_s > 0 {
+            return ModelResponse::Late(before.uuid, before.target);
+        }
         let row = &mut self.tasks[at].row;
         row.touch(self.clock, self.steady);
         if extend.timeout_s < 0 {

@@ -164,9 +164,12 @@ fn with_remaining_parts(now: Now, before: &Task, join: Join, left: u64) -> Task 
         ..join
     };
     let is_held = join.is_held;
-    if !is_held && before.extras.behind.is_none() {
+    if !is_held {
         // Time spent waiting for parts doesn't count as waiting for a worker.
         after.delay(now, join.not_before_ns.max(now.wall_ns));
+    }
+    if before.extras.behind.is_some() {
+        after.block();
     }
     let (from, to) = (before.timed_from, after.timed_from);
     after.extras = after.extras.with(|extras| {

@@ -93,12 +93,15 @@ impl Keyed {
         // The operation has succeeded, and must not fail for the sake of a warning.
         let found = match returned.map(|task| (task, &task.extras.behind)) {
             Some((task, ahead)) => match (other(task), ahead) {
-                (None, Some(ahead)) => node.read_local(|view| find(view, ahead.uuid)),
+                (None, Some(ahead)) if self.replaces => {
+                    node.read_local(|view| find(view, ahead.uuid))
+                }
                 (function, _) => return function,
             },
             None => node.read_local(|view| {
                 let holder = view.unique_key_holder(&self.queue, &self.key)?;
-                holder.map_or(Ok(None), |uuid| view.live(uuid))
+                let holder = holder.map_or(Ok(None), |uuid| view.live(uuid))?;
+                Ok(holder.filter(|task| self.replaces || !task.extras.cancellation.is_requested))
             }),
         };
         other(&*found.ok()??)

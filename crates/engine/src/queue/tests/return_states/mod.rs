@@ -63,8 +63,7 @@ fn explore(user: &User, calls: &mut Vec<Call>, length: usize, findings: &mut Fin
 fn no_sequence_of_calls_strands_a_task() {
     let mut findings = Findings::default();
     for submit in SUBMITS {
-        let mut user =
-            User::new(std::env::var("V").map_or(version::NEWEST, |v| v.parse().unwrap()));
+        let mut user = User::new(version::NEWEST);
         assert!(user.perform(submit));
         explore(&user, &mut vec![submit], sequence_length(), &mut findings);
     }
