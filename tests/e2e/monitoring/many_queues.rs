@@ -70,6 +70,34 @@ async fn a_scrape_names_the_largest_and_sums_up_the_rest() {
 }
 
 #[tokio::test]
+async fn reply_queue_is_monitored_only_by_name() {
+    const REPLIES: &str = "shop.caller.corndogs.reply";
+    let (server, mut clock) = Server::start_with_clock(|setup| setup).await;
+    let mut api = server.api().await;
+    for queue in [REPLIES, "shop.reply"] {
+        let request = SubmitTaskRequest {
+            queue: queue.into(),
+            ..Default::default()
+        };
+        api.submit(request).await.unwrap();
+    }
+    clock.advance_s(1200);
+
+    let request = r#"{"withIncidents": true}"#;
+    let (_, overview) = http_call(server.http, "GetOverview", "", request).await;
+    assert_eq!(overview["waiting"], "1");
+    assert_eq!(overview["incidents"][0]["queues"][0], "shop.reply");
+    assert!(!overview.to_string().contains(REPLIES), "{overview}");
+    let (_, text) = http_get(server.http, "/metrics").await.unwrap();
+    assert!(text.contains("shop.reply"), "{text}");
+    assert!(!text.contains(REPLIES), "{text}");
+
+    let request = format!(r#"{{"queue": "{REPLIES}"}}"#);
+    let (_, single) = http_call(server.http, "GetOverview", "", &request).await;
+    assert_eq!(single["queues"][0]["waiting"], "1");
+}
+
+#[tokio::test]
 #[ignore = "slow"]
 async fn the_calls_of_the_contract_tell_all() {
     let server = Server::start().await;

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use crate::store::counts::Queues;
+use crate::store::rows::is_reply_queue;
 
 /// The maximum average number of states listed per queue.
 const MAX_STATES_PER_QUEUE: usize = 10;
@@ -29,6 +30,7 @@ pub struct LaneSize<'a> {
 pub fn select_largest(queues: &Queues, most_queues: usize) -> LargestQueues<'_> {
     let mut all: Vec<_> = queues.iter().collect();
     let total: u64 = all.iter().map(|(_, counts)| counts.total).sum();
+    all.retain(|(name, _)| !is_reply_queue(name));
     if all.len() > most_queues {
         all.select_nth_unstable_by_key(most_queues, |(name, counts)| {
             (Reverse(counts.total), *name)

@@ -15,7 +15,7 @@ use crate::queue::base::interned_names;
 use crate::queue::limits::rate_limit;
 use crate::store::counts::{BlockedCounts, Queues};
 use crate::store::queue_sizes::{QueueSizes, SizeSummary, StoredBytes};
-use crate::store::rows::{Name, is_custom_state};
+use crate::store::rows::{Name, is_custom_state, is_reply_queue};
 use crate::store::stats::{Event, Resolution, SubjectKind, Window};
 use crate::store::{StoreError, View};
 
@@ -40,6 +40,7 @@ pub struct OverviewSnapshot {
     paused: BTreeSet<Name>,
     configured: Vec<Name>,
     preferred: Option<BTreeSet<Name>>,
+    is_single_queue: bool,
     is_complete: bool,
 }
 
@@ -161,6 +162,7 @@ impl OverviewSnapshot {
             paused: paused.map(|(name, _)| (*name).clone()).collect(),
             configured: controls.iter().map(|(name, _)| (*name).clone()).collect(),
             preferred: None,
+            is_single_queue: only.is_some(),
             is_complete,
         }
     }
@@ -185,10 +187,12 @@ impl OverviewSnapshot {
             paused,
             configured,
             preferred,
+            is_single_queue,
             is_complete,
         } = self;
         let is_meant =
             |name: &Name| (choice.search.is_empty() || name.contains(&choice.search)) && sees(name);
+        let is_counted = |name: &Name| is_meant(name) && (is_single_queue || !is_reply_queue(name));
         let live = queues.iter();
         let live = live.map(|(name, counts)| {
             let held_back = held_back.get(name).map_or(0, |(_, count)| count.live);
@@ -205,7 +209,7 @@ impl OverviewSnapshot {
             ..Overview::default()
         };
         let mut ranked = Vec::new();
-        for (name, tasks) in live.chain(idle).filter(|(name, _)| is_meant(name)) {
+        for (name, tasks) in live.chain(idle).filter(|(name, _)| is_counted(name)) {
             let activity = activity.get(name);
             overview.queue_count += 1;
             overview.tasks.add(tasks);
@@ -390,6 +394,7 @@ mod tests {
             paused: BTreeSet::from(["paused".into()]),
             configured: vec!["paused".into()],
             preferred: None,
+            is_single_queue: false,
             is_complete: true,
         }
     }

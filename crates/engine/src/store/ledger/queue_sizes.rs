@@ -5,7 +5,7 @@
 
 use super::cow_map::CowMap;
 use crate::store::change::Change;
-use crate::store::rows::{ExpiringKey, Footprint, Name, Record, Task};
+use crate::store::rows::{ExpiringKey, Footprint, Name, Record, Task, is_reply_queue};
 
 /// The overhead of a task's row and index entries.
 const TASK_BYTES: u64 = 300;
@@ -116,7 +116,7 @@ impl QueueSizes {
         only
     }
 
-    /// Sums the selected queues, and finds the `limit` largest.
+    /// Sums the selected queues, and finds the `limit` largest that are not reply queues.
     pub fn summarize(&self, limit: usize, is_selected: impl Fn(&Name) -> bool) -> SizeSummary {
         let SizeSummary {
             mut total,
@@ -125,7 +125,7 @@ impl QueueSizes {
         for (queue, bytes) in self.0.iter().filter(|(queue, _)| is_selected(queue)) {
             total.increase(*bytes);
             let rank = largest.partition_point(|(_, other)| other.total() >= bytes.total());
-            if rank < limit {
+            if rank < limit && !is_reply_queue(queue) {
                 largest.insert(rank, (queue.clone(), *bytes));
                 largest.truncate(limit);
             }

@@ -61,7 +61,7 @@ pub use label::{Label, MAX_UUID_SKEW_MS, SubmitOrder};
 pub(crate) use label::{LabelEntry, TaskLabels};
 pub use lane_count::LaneCount;
 pub use link::{Link, LinkDirection, LinkKey};
-pub use name::Name;
+pub use name::{Name, is_reply_queue};
 pub use parts::RowParts;
 pub use record::Record;
 pub use schema::TableSchema;

@@ -93,3 +93,9 @@ impl<'de> Deserialize<'de> for Name {
         deserializer.deserialize_str(Text)
     }
 }
+
+/// Whether a queue holds the replies to one caller, such as a thread that uses Celery's `rpc://` backend. Such queues are
+/// many, and may never be read, so monitoring omits them.
+pub fn is_reply_queue(queue: &str) -> bool {
+    queue.ends_with(".corndogs.reply")
+}

@@ -26,7 +26,7 @@ use crate::queue::base::payloads::{self, PayloadBudget};
 use crate::queue::read::incidents::{self, Episodes, LastSuccesses};
 use crate::queue::read::overview::{OverviewSnapshot, QueueSelection};
 use crate::queue::read::{functions, stuck};
-use crate::store::rows::{Name, Task};
+use crate::store::rows::{Name, Task, is_reply_queue};
 use crate::store::{StoreError, View};
 use crate::worker_roster::Roster;
 
@@ -92,7 +92,9 @@ struct Detector<'a> {
 impl Detector<'_> {
     /// Incidents of the notifications' own queue would cause further notifications.
     fn sees(&self, queue: &str) -> bool {
-        queue != NOTIFICATION_QUEUE && self.caller.has_role(READ, RoleScope::Queue(queue))
+        queue != NOTIFICATION_QUEUE
+            && !is_reply_queue(queue)
+            && self.caller.has_role(READ, RoleScope::Queue(queue))
     }
 
     /// Yields first, so that calls wait for one detector at most.
