@@ -1,17 +1,20 @@
 """Adapts the code that sends tasks and commands. Other brokers and backends are not affected."""
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 from celery import Task, group, signals
+from celery.app import base
 from celery.app.control import Control
+from celery.backends.rpc import RPCBackend
 from kombu import Producer
 from kombu.exceptions import OperationalError
 from kombu.utils.functional import maybe_list
 
 from .. import errors
 from .._celery_schemes import SCHEMES
-from . import _effects, _patience, _revocations
+from . import _effects, _patience, _replies, _revocations
 from ._patches import patch
 from ._submits import batched
 
@@ -29,6 +32,9 @@ def install() -> None:
     patch(Task, "add_to_chord", _submit_to_chord)
     patch(Producer, "publish", _publish)
     patch(Control, "broadcast", _broadcast)
+    # Without it, replies still arrive, and only count as a backlog.
+    with suppress(AttributeError):
+        patch(base, "oid_from", _name_reply_queue)
     signals.beat_init.connect(_on_beat_init)
 
 
@@ -38,6 +44,12 @@ def _on_beat_init(**_: Any) -> None:
 
 def _is_ours(connection: Any) -> bool:
     return getattr(connection, "transport_cls", None) in SCHEMES
+
+
+def _name_reply_queue(oid_from: Original, app: Any, threads: bool = True) -> Any:
+    """Celery calls this once for each thread, and uses that id both as `reply_to` and as the backend's queue."""
+    has_replies = threads and isinstance(app.backend, RPCBackend) and _is_ours(app.connection_for_read())
+    return oid_from(app, threads=threads) + (_replies.SUFFIX if has_replies else "")
 
 
 def _apply_in_batches(apply_async: Original, self: Any, /, *args: Any, **kwargs: Any) -> Any:

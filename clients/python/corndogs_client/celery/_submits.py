@@ -16,7 +16,7 @@ from .._proto import corndogs_pb2 as pb
 from .._proto import queues_pb2
 from .._protocol import cost_units
 from .._runtime.event_loops import run_blocking
-from . import _effects, _envelopes, _patience
+from . import _effects, _envelopes, _patience, _replies
 from ._endpoint import Endpoint
 
 # Only crashes use attempts. The jitter separates a task that kills its worker from the others that the worker held.
@@ -29,7 +29,6 @@ _DEFAULTS = pb.SubmitTaskRequest(
 ).SerializeToString()
 _OPTIONS = ("labels", "costs", "unique_key", "max_attempts")
 _LATEST_S = 9e9
-_REPLY_EXPIRY_S = 86_400
 _BATCH_TASKS = 100
 _BATCH_BYTES = 512 << 10
 
@@ -75,9 +74,9 @@ def _to_request(queue: str, message: dict[str, Any], task: dict[str, Any], prior
         request.metadata["function"] = str(task["task"])
         request.metadata["celery_id"] = str(task.get("id"))
         request.not_before = _not_before(task["eta"]) if task.get("eta") else 0
-    elif "task_id" in task and "status" in task:
-        # A result of the rpc:// backend, whose client may be gone.
-        request.expires_in = _REPLY_EXPIRY_S
+    elif queue.endswith(_replies.SUFFIX) or ("task_id" in task and "status" in task):
+        # A result of the rpc:// backend. Callers up to 0.5.0 don't use the suffix.
+        request.expires_in = _replies.expiry_s()
     return request
 
 
