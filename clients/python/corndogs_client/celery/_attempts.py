@@ -26,7 +26,7 @@ from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._proto.frameworks_pb2 import FinishAttemptRequest
 from .._runtime.event_loops import now
-from . import _effects, _envelopes, _other_backends, _patience, _submits, _unprefixed
+from . import _effects, _ended, _envelopes, _other_backends, _patience, _submits, _unprefixed
 from ._commits import Commit, is_superseded
 from ._deliveries import PAST_NS, Verdict, failure_of
 from ._effects import Effects, Ticket
@@ -49,6 +49,7 @@ class Attempt:
         self.verdict: Verdict | None = None
         self.has_run = self.is_concluding = self.is_concluded = self.was_interrupted = False
         self.began = now()
+        self.delivery_number: int | None = None
         self._deadline, self._own_queues = deadline, own_queues
 
     def __enter__(self) -> "Attempt":
@@ -63,6 +64,13 @@ class Attempt:
 
     def _close(self) -> None:
         self.effects.is_open, self.effects.ticket, self.is_concluded = False, None, True
+
+    def skip_if_ended(self) -> None:
+        """A hook may have waited before the function, and Celery swallows the interruption of a signal's receiver."""
+        if self.delivery_number is not None and _ended.includes(self.delivery_number):
+            self.verdict = Verdict.SUPERSEDED
+            self._close()
+            raise Ignore
 
     def conclude(
         self, state: str, error: Any, traceback: str | None, store: Callable[[], object] | None = None
@@ -229,14 +237,28 @@ class Concluded(NamedTuple):
     """Their Celery ids."""
 
 
-def run(trace: Original, lineage: _unprefixed.Lineage | None, *args: Any) -> Any:
-    """Runs Celery's tracer in the pool."""
+def run(trace: Original, lineage: _unprefixed.Lineage | None, number: int, *args: Any) -> Any:
+    """Runs Celery's tracer in the pool, unless the delivery with this number has ended meanwhile."""
+    if _ended.includes(number):
+        return Concluded(Verdict.SUPERSEDED, (True, _ignored(), 0.0), [])
     with _unprefixed.continuing(lineage):
-        return _run(trace, *args)
+        return _run(trace, number, *args)
+
+
+def _ignored() -> ExceptionInfo:
+    try:
+        raise Ignore
+    except Ignore:
+        return ExceptionInfo(internal=True)
 
 
 def _run(
-    trace: Original, ticket: Ticket | None, time_limit: float | None, own_queues: tuple[str, ...], *args: Any
+    trace: Original,
+    number: int,
+    ticket: Ticket | None,
+    time_limit: float | None,
+    own_queues: tuple[str, ...],
+    *args: Any,
 ) -> Any:
     """Without a ticket, the tracer's writes only wait for the server."""
     # A hard time limit would turn the wait into a failure.
@@ -246,6 +268,7 @@ def _run(
         if ticket is None:
             return trace(*args)
         with Attempt(ticket, deadline, own_queues) as attempt:
+            attempt.delivery_number = number
             result = trace(*args)
             has_failed, info, _ = result
             attempt.conclude_rest(*((unwrapped(info.exception), info.traceback) if has_failed else (None, None)))
@@ -284,6 +307,7 @@ def _call(task: Any, function: Original, /, *args: Any, **kwargs: Any) -> Any:
     if attempt is None or attempt.task is not None or attempt.ticket.function != task.name:
         return function(*args, **kwargs)
     attempt.task = task
+    attempt.skip_if_ended()
     try:
         result = function(*args, **kwargs)
     except BaseException as error:

@@ -25,6 +25,7 @@ from .._worker.link import Link
 from .._worker.policy import Policy
 from .._worker.session import Prefetch
 from ..codec import RAW
+from . import _ended
 from ._background import Background, Inbox, wait_until
 from ._unprefixed import Lineage
 
@@ -102,7 +103,7 @@ class Delivery:
     """A claimed task. Its methods are thread-safe, and only its first outcome counts."""
 
     def __init__(self, task: pb.Task, send: Callable[[pb.WorkAct | Verdict | None], object]) -> None:
-        self.task = task
+        self.task, self.number = task, _ended.new_number()
         self.is_settled = False
         self.is_revoked = self.is_lost = self.is_committed = False
         self.can_commit = False
@@ -133,6 +134,12 @@ class Delivery:
     def record(self, error: BaseException, traceback: str | None = None) -> None:
         """Turns the acknowledgment or rejection into a failure."""
         self.failure = failure_of(error, traceback)
+
+    def lose(self) -> None:
+        """Keeps its function from starting. An early acknowledgment also ends the lease, but is no loss."""
+        self.is_lost = True
+        if not self.is_settled:
+            _ended.add(self.number)
 
     def conclude(self, verdict: Verdict) -> None:
         """Takes the place of Celery's acknowledgment."""
@@ -188,11 +195,14 @@ class _Leases(Leases):
         delivery = self.runner.delivered.get(held) if held else None
         if held is None or delivery is None or held.lease is not Lease.HELD or now() >= held.until:
             return super().lose(uuid, attempt)
-        held.lease, delivery.is_lost = Lease.LOST, True
+        held.lease = Lease.LOST
+        delivery.lose()
         asyncio.get_running_loop().call_later(_RETURN_S, self._check_loss, held, delivery)
 
     def _end_attempt(self, held: HeldTask) -> None:
         """Only Celery can stop a function, or reuse its slot."""
+        if delivery := self.runner.delivered.get(held):
+            delivery.lose()
 
     def _check_loss(self, held: HeldTask, delivery: Delivery) -> None:
         if not delivery.is_committed:
@@ -346,7 +356,8 @@ class Deliveries:
             self.abandon(held)
 
     def abandon(self, held: HeldTask) -> None:
-        delivery = self.delivered.pop(held, None)
+        if delivery := self.delivered.pop(held, None):
+            delivery.lose()
         if delivery is not None and delivery.awaits_pool:
             _release_unstarted(held)
         else:

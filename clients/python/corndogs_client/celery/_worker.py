@@ -105,7 +105,8 @@ def _apply(
     request._has_own_process = isinstance(c.pool, prefork.TaskPool)
     has_limits = request._has_own_process or c.pool.is_green
     time_limit = (options.get("timeout") or c.controller.time_limit) if has_limits else None
-    context = target, delivery.lineage, request._ticket, time_limit, tuple(request.message.channel.queues)
+    queues = tuple(request.message.channel.queues)
+    context = target, delivery.lineage, delivery.number, request._ticket, time_limit, queues
     run = _guarded(c.pool, functools.partial(_attempts.run, *context))
     return apply(run, args, *more, **{**options, "callback": on_return})
 

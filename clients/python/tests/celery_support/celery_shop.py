@@ -203,6 +203,24 @@ def note_end(sender, args, **_):
         note(f"{args[0]}/log", "end")
 
 
+def mail(folder):
+    with suppress(FileNotFoundError):
+        note(f"{folder}/log", "sent")
+
+
+app.task(mail, name="mail")
+app.task(mail, name="limited_mail", rate_limit="1/s")
+
+
+@signals.task_prerun.connect
+def wait_in_hook(sender, args, **_):
+    if sender.name.endswith("mail") and Path(args[0]).exists():
+        note(f"{args[0]}/log", "hook")
+        while not Path(args[0], "go").exists():
+            with suppress(SoftTimeLimitExceeded):
+                time.sleep(0.02)
+
+
 @signals.task_revoked.connect
 def note_revocation(request, **_):
     if request.task == "note":

@@ -3,7 +3,7 @@
 from datetime import datetime, timedelta, timezone
 
 import pytest
-from celery import chord
+from celery import chord, group
 from celery.exceptions import ChordError
 from celery_harness import Shop, lines, until
 from servers import PATIENCE
@@ -109,6 +109,29 @@ def test_cancel_interrupts_a_running_task(shop, tmp_path):
     shop.client.cancel(shop.task(result, "submitted-working").uuid)
     until(lambda: "end" in lines(tmp_path / "log") and result.ready())
     assert result.state == "REVOKED"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pool", ["prefork", "threads"])
+def test_task_that_is_canceled_in_a_hook_or_in_the_pools_queue_never_starts(shared_server, tmp_path, pool):
+    def in_pool():
+        inspect = shop.app.control.inspect(timeout=PATIENCE, limit=1)
+        return [task["id"] for ask in (inspect.reserved, inspect.active) for tasks in ask().values() for task in tasks]
+
+    shop, log = Shop(shared_server), tmp_path / "log"
+    with shop.worker(pool, "-c1"):
+        # The second task waits for Celery's rate limit while the third takes the slot, and then joins the pool's queue.
+        calls = ("limited_mail", "/missing"), ("limited_mail", str(tmp_path)), ("mail", str(tmp_path))
+        _, *results = group([shop.signature(*call) for call in calls], app=shop.app).delay().results
+        until(lambda: lines(log) and results[0].id in in_pool())
+        for result in results:
+            shop.client.cancel(shop.task(result, "submitted-working").uuid)
+        # The worker's stream reports a cancellation several calls before it stores this state.
+        until(lambda: all(result.state == "REVOKED" for result in results))
+        (tmp_path / "go").touch()
+        until(lambda: not in_pool())
+        assert shop.send("echo", 1).get(PATIENCE) == 1
+    assert lines(log) == ["hook"]
 
 
 def test_canceled_task_revokes_its_chain_inside_a_chord(shop):

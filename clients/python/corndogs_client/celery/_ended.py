@@ -1,0 +1,26 @@
+"""The deliveries whose attempts have ended, in memory that a worker shares with its pool processes.
+
+Celery cannot take a task back from its pool, where it may still wait for a process or a hook.
+"""
+
+import itertools
+import mmap
+import os
+
+_SLOTS = 65_536
+# A slot holds the whole number, so an ended delivery is never mistaken for another one.
+_table = memoryview(mmap.mmap(-1, 8 * _SLOTS)).cast("Q")
+_counter = itertools.count()
+
+
+def new_number() -> int:
+    """Includes the process id, because several workers may be forked from one process."""
+    return os.getpid() << 32 | next(_counter) % 2**32
+
+
+def add(number: int) -> None:
+    _table[number % _SLOTS] = number
+
+
+def includes(number: int) -> bool:
+    return _table[number % _SLOTS] == number
