@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from datetime import timedelta
 from functools import partial
 from itertools import islice
-from typing import Any
+from typing import Any, NoReturn
 
 from celery import _state, exceptions, states
 from celery.backends.base import KeyValueStoreBackend
@@ -52,6 +52,14 @@ class Backend(KeyValueStoreBackend):
 
     def __reduce__(self, args: tuple[Any, ...] = (), kwargs: Meta | None = None) -> Any:
         return super().__reduce__(args, {**(kwargs or {}), "url": self.url, "expires": self.expires})
+
+    @property
+    def client(self) -> NoReturn:
+        """An AttributeError keeps `hasattr` working."""
+        raise AttributeError(
+            "the Corndogs result backend has no Redis `client`; create a Redis client with redis.Redis.from_url(URL) "
+            "for your own keys, and check the health with app.connection().ensure_connection(max_retries=1)"
+        )
 
     def as_uri(self, include_password: bool = False) -> str:
         return str(self.url)

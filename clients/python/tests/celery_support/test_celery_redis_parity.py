@@ -262,6 +262,11 @@ def test_busy_solo_worker_leaves_tasks_to_others(shared_server):
     assert [each and each.headers["id"] for each in claimed] == [each.id for each in waiting]
 
 
+def test_backends_client_names_its_replacement(shared_server):
+    with pytest.raises(AttributeError, match="create a Redis client"):
+        Shop(shared_server).app.backend.client.ping()
+
+
 def test_ignored_options_are_reported(shared_server, caplog):
     Shop(shared_server, broker_transport_options={"visibility_timeout": 1, "lease": 5}).send("echo", 1)
     assert "ignores these broker_transport_options: visibility_timeout\n" in caplog.text
