@@ -38,6 +38,28 @@ class JobsTest < SidekiqTest
     assert_equal %w[UserMailer#reset id-1], task(jid)["metadata"].values_at("function", "active_job_id")
   end
 
+  def function_of_custom_mail(name = "default", arguments = %w[Mailer issue_add deliver_now])
+    data = { "job_class" => "Mailer::DeliveryJob", "job_id" => SecureRandom.uuid, "arguments" => arguments }
+    job = { "class" => "ActiveJob::QueueAdapters::SidekiqAdapter::JobWrapper", "wrapped" => data["job_class"] }
+    task(Sidekiq::Client.push(job.merge("queue" => name, "args" => [data]))).dig("metadata", "function")
+  end
+
+  def test_mail_of_a_custom_delivery_job_has_its_action_as_its_function
+    assert_equal "Mailer#issue_add", function_of_custom_mail
+    assert_equal "Mailer#issue_add", function_of_custom_mail("default", %w[Mailer issue_add deliver_now! x])
+    assert_equal "Mailer::DeliveryJob", function_of_custom_mail("default", %w[Mailer issue_add later])
+  end
+
+  def test_custom_delivery_job_remains_the_function_while_a_pause_or_limit_names_it
+    name = "Mailer::DeliveryJob"
+    call("SetQueue", queue: queue("paused"), pauseFunction: { function: name, paused: true })
+    limits = { "override" => { amounts: { name => 1 } }, "tier" => { by: %w[function user], tiers: { "#{name}/*" => 1 } },
+               "key" => {}, "unrelated" => { amounts: { "Echo" => 1 } } }
+    limits.each { |key, fields| call("SetLimit", limit: { name: queue(key), queues: [queue(key)], by: %w[function], **fields }) }
+    call("PauseLimit", name: queue("key"), key: name, pauseFor: -1)
+    assert_equal ([name] * 4) + ["Mailer#issue_add"], ["paused", *limits.keys].map { function_of_custom_mail(_1) }
+  end
+
   def test_job_runs_with_its_arguments_and_has_its_class_and_jid_as_labels
     jid = Echo.perform_async("Müller", { "a" => [1.5, nil] })
     work

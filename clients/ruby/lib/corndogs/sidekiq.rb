@@ -13,6 +13,7 @@ require_relative "sidekiq/transport/endpoint"
 require_relative "sidekiq/transport/http_socket"
 require_relative "sidekiq/transport/node"
 require_relative "sidekiq/jobs/job_options"
+require_relative "sidekiq/jobs/mail_functions"
 require_relative "sidekiq/jobs/payload"
 require_relative "sidekiq/jobs/plain_task"
 require_relative "sidekiq/jobs/queue_registry"
@@ -58,7 +59,7 @@ module Corndogs
   module Sidekiq
     class << self
       # @api private
-      attr_reader :settings, :cluster, :queues
+      attr_reader :settings, :cluster, :queues, :mail_functions
 
       # Makes this process enqueue, run and inspect its jobs in Corndogs. It doesn't connect yet.
       def install(**options)
@@ -88,6 +89,7 @@ module Corndogs
         @settings = Settings.new(**options)
         @cluster = Cluster.new(settings)
         @queues = QueueRegistry.new
+        @mail_functions = MailFunctions.new
       end
     end
   end

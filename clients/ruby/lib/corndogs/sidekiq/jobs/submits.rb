@@ -11,7 +11,6 @@ module Corndogs
         retryBackoff: { initial: 1, cap: 300, jitterPercent: 50 }, queueRetryBackoff: true
       }.freeze
       DEAD = { currentState: "dead", autoTargetState: "submitted", timeout: -1, uniqueKey: "", notBefore: 0 }.freeze
-      MAIL_JOBS = %w[ActionMailer::MailDeliveryJob ActionMailer::DeliveryJob].freeze
       HEADERS = { "corndogs-payload-placeholder" => "omitted" }.freeze
       BATCH_TASKS = 1000
       BATCH_BYTES = 1 << 20
@@ -19,7 +18,7 @@ module Corndogs
       class << self
         # A duplicate gets the jid of the job that has its unique key.
         def push(jobs, retry_for: nil)
-          tasks = submit(jobs.map { |job| request(job) }, retry_for:)
+          tasks = submit(jobs.map { |job| request(job, retry_for:) }, retry_for:)
           jobs.zip(tasks) do |job, task|
             job["jid"] = task.jid if job["corndogs"]
             job["enqueued_at"] = Clock.job_time(task.submitted_at) unless job["at"]
@@ -30,11 +29,11 @@ module Corndogs
           batches(requests).flat_map { |tasks| submit_batch(tasks, retry_for) }
         end
 
-        def request(job)
+        def request(job, retry_for: :until_shutdown)
           stored = job.except("at", "enqueued_at")
           request = DEFAULTS.merge(queue: Sidekiq.settings.server_queue(job["queue"] || "default"), metadata: {})
           request.update(JobOptions.fields(stored["corndogs"] = JobOptions.resolve(job), job)) if job["corndogs"]
-          request[:metadata].update(labels(job))
+          request[:metadata].update(labels(job, request[:queue], retry_for))
           request[:notBefore] = Clock.due_time(job["at"]) if job["at"].to_f > Clock.wall
           request.update(payload: Payload.encode(stored))
         end
@@ -68,15 +67,14 @@ module Corndogs
           (halves(tasks, e) || raise).flat_map { |half| submit_batch(half, retry_for) }
         end
 
-        def labels(job)
+        def labels(job, queue, retry_for)
           name = (job["wrapped"] || job["class"]).to_s
           data = Payload.active_job(job)
           labels = { "function" => name, Task::JID => job["jid"]&.to_s, "active_job_id" => data&.fetch("job_id")&.to_s }
-          labels.update("function" => mail_name(data), Task::CLASS => name) if data && MAIL_JOBS.include?(name)
+          mail = data && Sidekiq.mail_functions.of(name, data["arguments"], queue, retry_for:)
+          labels.update("function" => mail, Task::CLASS => name) if mail
           labels.compact
         end
-
-        def mail_name(data) = data["arguments"].first(2).join("#")
       end
     end
   end

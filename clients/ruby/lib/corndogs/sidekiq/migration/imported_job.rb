@@ -27,6 +27,8 @@ module Corndogs
         def job_request(job)
           options = job["corndogs"].is_a?(Hash) ? job["corndogs"] : JobOptions.declared(job)
           Submits.request(job.except("corndogs").update({ "corndogs" => options }.compact)).except(:uniqueKey, :uniqueMode)
+        rescue Unavailable
+          raise
         rescue StandardError => e
           Background.warn("A job of #{job["wrapped"] || job["class"]} is imported without its option `corndogs`: #{e.class}")
           Submits.request(job.except("corndogs"))
