@@ -26,6 +26,16 @@ class OperatorsTest < SidekiqTest
     def perform(order:) = EVENTS << order
   end
 
+  # Waits before the job, until the worker has learned that it has lost the lease.
+  class Hook
+    def call(*)
+      lease = Corndogs::Sidekiq::Work.current.instance_variable_get(:@lease)
+      EVENTS << :hook
+      sleep 0.01 until lease.lost_at || lease.task.attempt > 1
+      yield
+    end
+  end
+
   def await_abandoned(counts)
     shown = -> { call("ListConnectedWorkers", queue:).dig("workers", 0)&.values_at("abandoned", "abandonedSlots") }
     Timeout.timeout(PATIENCE) { sleep 0.1 until shown.call == counts }
@@ -63,6 +73,19 @@ class OperatorsTest < SidekiqTest
     Stubborn::GATES[jid].close
     await(jid, :completed)
     assert_empty EVENTS
+  end
+
+  def test_job_whose_lease_is_lost_in_a_middleware_starts_only_with_its_next_attempt
+    install(lease: 3)
+    Sidekiq.default_configuration.server_middleware.add(Hook)
+    jid = Echo.perform_async(1)
+    work
+    assert_equal :hook, event
+    call("FailTask", uuid: uuid(jid), attempt: 1, retryAt: 1)
+    assert_equal :hook, event
+    assert_equal [1], event
+  ensure
+    Sidekiq.default_configuration.server_middleware.remove(Hook)
   end
 
   def test_job_that_ignores_its_cancellation_is_shown_in_its_thread

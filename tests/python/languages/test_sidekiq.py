@@ -15,7 +15,7 @@ import pytest
 from document_reader import blocks
 from polling import until
 from proxies import documented
-from servers import BINARY, PATIENCE, ROOT, environment
+from servers import BINARY, PATIENCE, ROOT, environment, metric
 from sidekiq import GEM, NEWEST, needs_ruby, ruby
 
 pytestmark = [pytest.mark.slow, needs_ruby]
@@ -196,6 +196,27 @@ def test_an_outage_fails_a_producer_but_not_a_running_job(server, connected):
     assert app.wait("finished", 2) == app.wait("started", 2) == ["a", "b"]
 
 
+def test_a_shutdown_waits_for_the_server_until_its_timeout(server, connected):
+    app = connected
+    (app.home / "impatient.rb").write_text(f"""
+        require "{APPLICATION}"
+        Corndogs::Sidekiq::Fetch.then {{ _1.send(:remove_const, :STOP_TIMEOUT) && _1.const_set(:STOP_TIMEOUT, 0) }}
+        Corndogs::Sidekiq::Fetch.prepend(Module.new {{ def stop(...) = File.write("stopping", "1") && super }})
+    """)
+    app.evaluate('Gated.perform_async("a")')
+    worker = app.worker("-c", "1", "-t", "600", file="./impatient.rb")
+    app.wait("started", 1)
+    server.process.kill()
+    server.process.wait()
+    worker.terminate()
+    (app.home / "go").touch()
+    app.wait("stopping", 1)
+    server.start_again()
+    assert worker.wait(PATIENCE) == 0
+    assert "not confirmed" not in app.read("log")
+    assert metric(server.http_port, "corndogs_completed_tasks_total") == 1
+
+
 def test_a_schedulers_enqueue_outlasts_an_outage_but_not_a_shutdown(server, connected):
     app = connected
     app.options["retry_for"] = 0
@@ -319,6 +340,22 @@ def test_without_redis_its_uses_raise_and_the_rest_works(connected, major):
     assert "[1, 0, 0]" in output
     assert "Corndogs dashboard" in output
     assert re.search("ProcessSet.* needs Redis", output)
+
+
+def test_the_guides_initializer_separates_environments(connected):
+    app = connected
+    [initializer] = [block.text for block in blocks(GUIDE) if block.text.startswith("# config/initializers")]
+    (app.home / "initializer.rb").write_text(initializer)
+    code = """
+        sizes = %w[test development production].map do |name|
+          ENV["APP_ENV"] = name
+          load "./initializer.rb"
+          Sidekiq::Client.push("class" => "Job", "args" => [])
+          Sidekiq::Queue.new.size
+        end
+        p sizes
+    """
+    assert app.run(ruby(), "-e", code).endswith("[1, 1, 1]\n")
 
 
 def test_the_guide_works_with_the_built_gem(connected):

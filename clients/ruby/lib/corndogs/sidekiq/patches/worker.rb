@@ -13,10 +13,10 @@ module Corndogs
 
         def quiet = super.tap { capsule.fetcher.quiet }
 
-        def stop(*)
+        def stop(deadline)
           super
         ensure
-          capsule.fetcher.stop
+          capsule.fetcher.stop(deadline)
         end
       end
 

@@ -4,7 +4,7 @@ module Corndogs
   module Sidekiq
     # Sidekiq's fetch strategy for one capsule.
     class Fetch
-      # How long a shutdown waits for the server. Whatever is left then runs again after its lease.
+      # A shutdown waits for the server until its timeout, and at least this long. The remaining jobs run again after their lease.
       STOP_TIMEOUT = 5
 
       def initialize(capsule)
@@ -35,8 +35,8 @@ module Corndogs
         @leases.quiet
       end
 
-      def stop
-        deadline = Clock.now + STOP_TIMEOUT
+      def stop(shutdown_deadline)
+        deadline = [shutdown_deadline, Clock.now + STOP_TIMEOUT].max
         release_later(unfinished = @leases.to_a.reject(&:stopped?))
         @claims.join(STOP_TIMEOUT)
         sleep 0.01 until (left = @leases.to_a).empty? || Clock.now > deadline

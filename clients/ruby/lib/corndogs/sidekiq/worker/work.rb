@@ -44,8 +44,9 @@ module Corndogs
         Thread.handle_interrupt(::Sidekiq::Shutdown => :never) { conclude } unless exiting
       end
 
-      # Surrounds the job's `perform`.
+      # Surrounds the job's `perform`, which must not start if the attempt has ended while a middleware waited.
       def perform(&)
+        @lease.revoke if @abandoned || @lease.lost_at
         @lease.interruptible(&).tap { |value| @result = Report.result(value) if task.keeps_result? }
       end
 
