@@ -8,6 +8,7 @@
 #   seeds             all tests with a random seed, and longer fault suites; CORNDOGS_SEED repeats a run
 #   lowest-versions   the oldest supported Rust, and the Python client's oldest dependencies
 #   macos             checks on Linux that the server and the core tests compile for macOS
+#   redmine           Redmine on the Sidekiq gem, in a Debian 13 of its own
 #   packages          builds the release into dist/, installs each package, and runs a task with it
 #   compatibility     the previous release's clusters, clients and tests
 set -euo pipefail
@@ -15,7 +16,7 @@ cd "$(dirname "$0")/.."
 . tests/parts.sh
 
 export CI=true
-all_parts=(gate seeds lowest-versions macos packages compatibility)
+all_parts=(gate seeds lowest-versions macos redmine packages compatibility)
 
 usage() {
     sed -n '2,/^set/s/^# \{0,1\}//p' tests/release.sh
@@ -39,6 +40,10 @@ lowest-versions() {
 
 macos() {
     tests/lint.sh macos
+}
+
+redmine() {
+    tests/redmine.sh
 }
 
 packages() {
