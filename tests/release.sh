@@ -8,6 +8,7 @@
 #   seeds             all tests with a random seed, and longer fault suites; CORNDOGS_SEED repeats a run
 #   lowest-versions   the oldest supported Rust, and the Python client's oldest dependencies
 #   macos             checks on Linux that the server and the core tests compile for macOS
+#   redmine           Redmine on the Sidekiq gem, in a Debian 13 of its own
 #   packages          builds the release into dist/, installs each package, and runs a task with it
 #   compatibility     the previous release's clusters, clients and tests
 #   plain-api         the Java and PHP examples, and the gRPC guide's worker through leader kills and rolling restarts
@@ -16,7 +17,7 @@ cd "$(dirname "$0")/.."
 . tests/parts.sh
 
 export CI=true
-all_parts=(gate seeds lowest-versions macos packages compatibility plain-api)
+all_parts=(gate seeds lowest-versions macos redmine packages compatibility plain-api)
 
 usage() {
     sed -n '2,/^set/s/^# \{0,1\}//p' tests/release.sh
@@ -40,6 +41,10 @@ lowest-versions() {
 
 macos() {
     tests/lint.sh macos
+}
+
+redmine() {
+    tests/redmine.sh
 }
 
 packages() {
