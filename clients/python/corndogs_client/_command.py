@@ -84,9 +84,9 @@ def add_worker_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--max-abandoned",
         type=functools.partial(_count, least=0, most=10**9),
-        default=DEFAULT_MAX_ABANDONED,
         metavar="N",
-        help="hung functions per process whose slots are reused after their attempts have ended (default: %(default)s)",
+        help="hung functions per process whose slots are reused after their attempts have ended "
+        f"(default: {DEFAULT_MAX_ABANDONED})",
     )
     parser.add_argument(
         "--grace",
@@ -162,7 +162,7 @@ def run_worker(
         sys.exit(_supervise(command, workers, options))
     code = _work(options, load_app, pool)
     if running:
-        _exit_now(code)
+        _exit_now(code, "functions that are still running after cancellation")
     sys.exit(code)
 
 
@@ -185,9 +185,9 @@ def _serve_health(address: tuple[str, int], check: Callable[[], health.Health]) 
         raise OSError(f"--health-port: cannot listen on port {address[1]}: {error.strerror}") from None
 
 
-def _exit_now(code: int) -> None:
-    """Exits although functions are still running. Their tasks have been released for other workers."""
-    log.warning("terminating functions that are still running after cancellation")
+def _exit_now(code: int, unfinished: str) -> None:
+    """Exits although the application's code is still running. All tasks have been released for other workers."""
+    log.warning("terminating %s", unfinished)
     sentry.flush()
     logging.shutdown()
     sys.stdout.flush()
@@ -199,7 +199,6 @@ def _work(options: argparse.Namespace, load_app: Callable[[], App], pool: PoolOp
     if options.lifeline is not None and options.channel is None:
         parent.watch(options.lifeline)
     changes = FileWatcher() if options.reload and options.channel is None else None
-    logs.add_task_fields()
     try:
         app = load_app()
     except AppNotFound as error:
@@ -263,7 +262,8 @@ async def _run(
     if changes is not None and changes.found:
         code = CHANGED
     # The event loop and the interpreter wait, possibly indefinitely, for threads that coroutines left running.
-    patience = threading.Timer(_LAST_S, _exit_now, [code])
+    unfinished = f"functions that are still running in threads or exit handlers {_LAST_S:g} s after the worker stopped"
+    patience = threading.Timer(_LAST_S, _exit_now, [code, unfinished])
     patience.daemon = True
     patience.start()
     return code

@@ -13,7 +13,6 @@ from typing import Any, Generic, Literal, TypeVar
 
 from ._protocol import scalars, wire
 from ._runtime import event_loops, logs
-from ._worker.abandoned import DEFAULT_MAX_ABANDONED
 from ._worker.handler import Handler, is_async
 from ._worker.health import Health
 from ._worker.held_task import State
@@ -65,8 +64,8 @@ class Worker(Generic[T]):
     and the completion. Handlers should therefore be idempotent.
 
     An attempt fails if it exceeds `time_limit`. Whatever ends an attempt, its handler is cancelled; if it still runs
-    five seconds later, it is abandoned, and its slot is reused. Beyond `max_abandoned` such handlers, further ones keep
-    their slots, so with 0, the worker never exceeds its concurrency.
+    five seconds later, it is abandoned, and its slot is reused. Beyond `max_abandoned` such handlers (default: 1,000),
+    further ones keep their slots, so with 0, the worker never exceeds its concurrency.
 
     The worker claims from `queues` in addition to `queue`, always taking the next task across all of them. With
     `queue_weights`, it also claims from the queues named there, and serves all in proportion to their weights (default:
@@ -91,7 +90,7 @@ class Worker(Generic[T]):
         time_limit: timedelta | None = None,
         prefetch: int | Literal["auto"] | None = None,
         queue_weights: Mapping[str, int] | None = None,
-        max_abandoned: int = DEFAULT_MAX_ABANDONED,
+        max_abandoned: int | None = None,
     ) -> None:
         if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("threading"):
             raise ValueError(
@@ -102,7 +101,7 @@ class Worker(Generic[T]):
                 raise TypeError(f'prefetch: must be an integer or "auto", got {prefetch!r}')
             if not 0 <= prefetch <= _MAX_PREFETCH:
                 raise ValueError(f"prefetch: must be from 0 to {_MAX_PREFETCH:,}, got {prefetch}")
-        if not isinstance(max_abandoned, int) or max_abandoned < 0:
+        if max_abandoned is not None and (not isinstance(max_abandoned, int) or max_abandoned < 0):
             raise ValueError(f"max_abandoned: must be an integer of at least 0, got {max_abandoned!r}")
         if concurrency < 1:
             raise ValueError(f"concurrency: must be at least 1, got {concurrency}")
@@ -152,8 +151,9 @@ class Worker(Generic[T]):
 
     def health(self) -> Health:
         """Whether the worker can run tasks, for a liveness probe. It is not healthy before it has started, after it has
-        stopped, or while it is stuck: its event loop has been blocked for 30 seconds, or abandoned handlers occupy all
-        slots. A server outage doesn't count, because a restart would not help. May be called from any thread.
+        stopped, or while it is stuck: its event loop has been blocked for 30 seconds, or it has as many abandoned
+        handlers as slots, beyond an explicit `max_abandoned`. A server outage doesn't count, because a restart would
+        not help. May be called from any thread.
         """
         return self._link.health()
 
@@ -186,6 +186,8 @@ class Worker(Generic[T]):
             # Task processes have their own.
             if self._link.leases.runner.can_kill or await self._open_lifespan(stack):
                 await self._work()
+                self._link.is_closing_lifespan = True
+        self._link.is_closing_lifespan = False
 
     async def _open_lifespan(self, stack: AsyncExitStack) -> bool:
         """Returns False if `stop()` has interrupted it, for example while a database is unreachable."""

@@ -74,12 +74,13 @@ class ProcessPool:
     async def open(self) -> None:
         """Starts the processes. Must be called before the worker runs."""
         self._link.leases.runner = self
+        self._link.close_processes = self.wait_closed
         self._link.resize(0)
         self._slots = asyncio.gather(*(self._keep_one_running() for _ in range(self._options.size)))
 
     def close(self) -> None:
         for process in self._processes:
-            process.stop()
+            process.stop(None if process.tasks else self._link.grace_elapsed)
 
     async def wait_closed(self) -> None:
         """Waits until all processes have exited."""

@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from .._runtime import logs
+from .._runtime.event_loops import wait_first
 from .._worker.held_task import CLEAN_UP_S
 from . import messages, reaper
 
@@ -27,6 +28,8 @@ class ProcessHandle:
         """Known once the process has loaded the app."""
         self.was_killed = False
         self.is_exiting = False
+        self._has_closed_lifespan = asyncio.Event()
+        self._killing: asyncio.Task[None] | None = None
         self._channel, their_channel = socket.socketpair()
         self._lifeline, their_lifeline = socket.socketpair()
         self._lifeline.setblocking(False)
@@ -50,6 +53,8 @@ class ProcessHandle:
 
         await asyncio.wait([reading], timeout=_DRAIN_S)
         reading.cancel()
+        if self._killing is not None:
+            self._killing.cancel()
         self._writer.transport.abort()
         self._lifeline.close()
         while self._reaper.poll() is None:  # noqa: ASYNC110  # It is exiting.
@@ -60,6 +65,7 @@ class ProcessHandle:
         try:
             while (message := await messages.aread(reader)) is not None:
                 receive(message)
+            self._has_closed_lifespan.set()
         except Exception:
             log.exception("invalid message from task process %d", self.pid)
             self._end_lifeline()
@@ -69,12 +75,22 @@ class ProcessHandle:
         if not self.is_exiting:
             self._writer.write(messages.encode(message))
 
-    def stop(self) -> None:
-        """Asks an idle process to exit, which runs its exit handlers. Kills it if that takes too long."""
+    def stop(self, grace_elapsed: asyncio.Event | None = None) -> None:
+        """Asks an idle process to exit, which closes its lifespan and runs its exit handlers. Kills it if that takes too
+        long. In a shutdown, the lifespan may first use the rest of the grace period.
+        """
         self.is_exiting = True
         with suppress(OSError):
             self._channel.shutdown(socket.SHUT_WR)
-        asyncio.get_running_loop().call_later(CLEAN_UP_S if self.pid else 0, self.kill)
+        self._killing = self._killing or asyncio.create_task(self._kill_later(grace_elapsed))
+
+    async def _kill_later(self, grace_elapsed: asyncio.Event | None) -> None:
+        if self.pid:
+            if grace_elapsed is not None:
+                await wait_first(self._has_closed_lifespan.wait(), grace_elapsed.wait())
+            await asyncio.sleep(CLEAN_UP_S)
+            log.warning("killing task process %d before its lifespan, exit handlers or threads have finished", self.pid)
+        self.kill()
 
     def kill(self) -> None:
         """Kills the process and its descendants. Harmless once they have exited."""

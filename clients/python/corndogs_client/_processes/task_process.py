@@ -65,6 +65,9 @@ class TaskProcess:
         finally:
             closing.set_result(None)
             self._loop.run_until_complete(lifespan)
+            # The worker waits longer for a lifespan than for leftover threads.
+            with suppress(OSError):
+                self._socket.shutdown(socket.SHUT_WR)
 
     async def _hold_lifespan(self, opened: "Future[contextvars.Context]", closing: "asyncio.Future[None]") -> None:
         async with self.handler.lifespan():

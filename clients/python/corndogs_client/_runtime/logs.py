@@ -103,18 +103,18 @@ def enable_loggers() -> None:
         logging.getLogger(name).disabled = False
 
 
-def add_task_fields() -> None:
+def _add_task_fields() -> None:
     """Adds the log format fields `%(corndogs_task)s` and `%(corndogs_function)s`, which are empty outside tasks."""
-    before = logging.getLogRecordFactory()
-    if getattr(before, "names_tasks", False):
-        return
+    # With a record factory, `extra={"corndogs_task": …}` would raise KeyError.
+    before = logging.Logger.makeRecord
 
-    def make(*args: object, **kwargs: object) -> logging.LogRecord:
-        record: logging.LogRecord = before(*args, **kwargs)
-        job = current_job_or_none()
-        record.corndogs_task = job.task.uuid if job else ""
-        record.corndogs_function = job.task.metadata.get("function", "") if job else ""
+    def make(*args: Any, **kwargs: Any) -> logging.LogRecord:
+        record, job = before(*args, **kwargs), current_job_or_none()
+        vars(record).setdefault("corndogs_task", job.task.uuid if job else "")
+        vars(record).setdefault("corndogs_function", job.task.metadata.get("function", "") if job else "")
         return record
 
-    make.names_tasks = True  # type: ignore[attr-defined]
-    logging.setLogRecordFactory(make)
+    logging.Logger.makeRecord = make  # type: ignore[method-assign]
+
+
+_add_task_fields()

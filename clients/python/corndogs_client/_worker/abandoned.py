@@ -11,9 +11,15 @@ DEFAULT_MAX_ABANDONED = 1000
 class Abandoned:
     """A batch counts once, by its first task. Runs in the I/O loop."""
 
-    def __init__(self, limit: int) -> None:
+    def __init__(self, limit: int | None) -> None:
         self.tasks: set[HeldTask] = set()
-        self._limit = limit
+        self._limit = DEFAULT_MAX_ABANDONED if limit is None else limit
+        self._tolerated = limit or 0
+
+    @property
+    def unhealthy_count(self) -> int:
+        """How many count against the worker's health. They may hold its pool, unless the program has allowed for them."""
+        return len(self.tasks) - self._tolerated
 
     @property
     def occupied_slots(self) -> int:

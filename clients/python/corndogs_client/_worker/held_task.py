@@ -84,7 +84,7 @@ class HeldTask:
     """The last state of its function that was reported before a heartbeat."""
     is_suspending = False
     """A suspended function only unwinds, so the next attempt doesn't wait for it."""
-    is_forgotten = False
+    is_forgotten = is_in_dead_hook = False
     slot_by = math.inf
     """When an automatically prefetched task is released, unless it has a slot."""
 

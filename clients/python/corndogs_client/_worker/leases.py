@@ -77,7 +77,7 @@ class Leases:
         concurrency: int,
         prefetch: Prefetch,
         handler: Handler[Any],
-        max_abandoned: int,
+        max_abandoned: int | None,
     ) -> None:
         self.runner: Runner = handler
         self.slots = Slots(concurrency, 0 if prefetch == "auto" else prefetch, self._run)
@@ -114,6 +114,9 @@ class Leases:
         # While the event loop is blocked, no idle slot can be used.
         idle = self.slots.concurrency - len(self.slots.running()) if count and self.is_blocked else 0
         return count, max(self.slots.occupied, idle)
+
+    def is_hung(self) -> bool:
+        return 0 < self.slots.concurrency <= self._abandoned.unhealthy_count
 
     def take(self, message: pb.Task, is_late: bool = False, is_prefetched: bool = False) -> None:
         # The task may have arrived at any time since the last check.

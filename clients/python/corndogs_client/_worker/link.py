@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from typing import Any
 
@@ -27,6 +28,10 @@ class Link:
         self.leases = leases
         self.grace = grace
         self.ended = asyncio.Event()
+        self.grace_elapsed = asyncio.Event()
+        """Set at the end of the grace period, even if the tasks have ended sooner."""
+        self.is_closing_lifespan = False
+        self.close_processes: Callable[[], Awaitable[None]] | None = None
         self._handler = handler
         self._session = leases.session
         self._stream = leases.session.stream
@@ -43,6 +48,7 @@ class Link:
     async def run(self) -> None:
         """Processes tasks until `stop`. Raises an error if the server rejects the worker at startup."""
         if self.leases.is_stopping:
+            self._begin_grace()
             self.ended.set()
             return
         self.leases.checked_at, self._has_started = event_loops.now(), True
@@ -60,6 +66,8 @@ class Link:
             streaming.cancel()
             monitoring.cancel()
             self.leases.runner.close()
+            if self.close_processes is not None:
+                await self.close_processes()
             await logs.Log.written()
             self.ended.set()
 
@@ -76,6 +84,8 @@ class Link:
             return Health("no task process has started")
         if 0 < slots.concurrency <= slots.occupied:
             return Health(f"all {slots.concurrency} slots are occupied by handlers whose attempts have ended")
+        if self.leases.is_hung():
+            return Health(f"the worker has at least as many abandoned handlers as slots ({slots.concurrency})")
         return Health()
 
     def resize(self, concurrency: int) -> None:
@@ -175,9 +185,12 @@ class Link:
             self.leases.abandon(held)
         await wait_first(self._all_ended(), asyncio.sleep(_LAST_S))
         for held in self.leases.held():
-            log.warning(
-                "task %s: cannot report the outcome to the server; the task will be delivered again", held.task.uuid
-            )
+            if held.is_in_dead_hook:
+                log.warning("task %s: the worker stops before its on_dead hook has finished", held.task.uuid)
+            else:
+                log.warning(
+                    "task %s: cannot report the outcome to the server; the task will be delivered again", held.task.uuid
+                )
         await self.leases.close()
 
     def _running(self) -> list[HeldTask]:
@@ -192,4 +205,8 @@ class Link:
         if self._grace_timer is not None:
             self._grace_timer.cancel()
         loop = asyncio.get_running_loop()
-        self._grace_timer = loop.call_later(self.grace.total_seconds(), self._grace_over.set)
+        self._grace_timer = loop.call_later(self.grace.total_seconds(), self._end_grace)
+
+    def _end_grace(self) -> None:
+        self._grace_over.set()
+        self.grace_elapsed.set()

@@ -91,6 +91,7 @@ class Reporter:
             elif answer and held.policy.on_dead and act.HasField("fail"):
                 state = answer.state or await self._session.server.legacy.state_after_failure(held.message)
                 if state == "dead":
+                    held.is_in_dead_hook = True
                     await held.policy.on_dead(held.task, act.fail)
         except errors.LeaseLost as error:
             log.warning("task %s: lease lost; abandoning the attempt: %s", name, error)

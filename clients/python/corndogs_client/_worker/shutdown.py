@@ -113,14 +113,23 @@ class ShutdownSignals:
         self._unacknowledged = 0
 
     async def _end_process(self, signum: int, patience_s: float | None) -> None:
-        """Exits a process whose event loop is blocked, after its tasks have been released to other workers."""
+        """Exits a process whose event loop or lifespan is stuck, after its tasks have been released to other workers."""
         workers = set(self.workers)
         ended = asyncio.gather(*(worker._link.ended.wait() for worker in workers))
         await asyncio.wait([ended], timeout=patience_s)
         if patience_s is None:
             await asyncio.sleep(_NOTICE_S)
+            for link in (worker._link for worker in workers):
+                if link.is_closing_lifespan:
+                    await link.grace_elapsed.wait()
         if workers.intersection(self.workers):
-            os.write(2, b"the event loop is still blocked; exiting without waiting for it\n")
+            is_closing = any(worker._link.is_closing_lifespan for worker in workers)
+            why = (
+                b"the lifespan has not closed within the grace period"
+                if is_closing
+                else b"the event loop is still blocked"
+            )
+            os.write(2, why + b"; exiting without waiting for it\n")
             if patience_s is None:
                 sentry.flush()
             os._exit(128 + signum)

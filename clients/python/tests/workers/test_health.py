@@ -30,7 +30,10 @@ async def pool():
         open("opening", "w").close()
         await asyncio.Future()
     yield os.getpid()
+    await asyncio.sleep(float(os.environ.get("FLUSH_S", 0)))
     open(f"closed-{os.getpid()}", "w").close()
+    if "FLUSH_S" in os.environ:
+        await asyncio.Future()
 
 app = App(os.environ["QUEUE"], lifespan=pool)
 
@@ -103,6 +106,22 @@ def test_a_worker_whose_slots_all_hang_is_unhealthy(app):
     asyncio.run(run())
 
 
+@pytest.mark.slow
+def test_a_worker_with_as_many_abandoned_handlers_as_slots_is_unhealthy_but_works(app):
+    release = threading.Event()
+    hang = app.task(name="hang", time_limit=timedelta(milliseconds=50), max_attempts=1)(lambda: release.wait(PATIENCE))
+    quick = app.task(name="quick", keep_result=True)(lambda: 7)
+    app.queue("own")
+    default, tolerant = app.worker(app.name, concurrency=1), app.worker("own", concurrency=1, max_abandoned=1)
+    with in_thread(default), in_thread(tolerant):
+        tasks = [each.using(queue=queue).submit() for queue in (app.name, "own") for each in (hang, quick)]
+        assert [result(app, task) for task in tasks[1::2]] == [7, 7]
+        problems = default.health().problem, tolerant.health().problem
+        release.set()
+        assert ("abandoned" in problems[0], problems[1]) == (True, "")
+        eventually(default.health)
+
+
 def probe(port):
     try:
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/healthz", timeout=PATIENCE) as response:
@@ -143,3 +162,25 @@ def test_a_worker_whose_lifespan_hangs_is_unhealthy_and_can_be_stopped(app, shar
     with command(app, shared_server, tmp_path, options, HANGS="1") as port:
         eventually((tmp_path / "opening").exists)
         assert probe(port) == 503
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [[], ["-p1", "-c1"]])
+def test_closing_a_lifespan_may_use_the_grace_period_and_its_end_is_logged(app, shared_server, tmp_path, options):
+    (tmp_path / "pooled.py").write_text(POOLED_APP)
+    variables = {"CORNDOGS_ADDRESS": address(shared_server), "PYTHONPATH": os.pathsep.join(sys.path), "QUEUE": app.name}
+    words = [sys.executable, "-m", "corndogs_client", "pooled", "--grace", "600", *options]
+    # This exceeds the five seconds that a process has without a grace period.
+    variables = environment(**variables, FLUSH_S="6")
+    with subprocess.Popen(words, cwd=tmp_path, env=variables, stderr=subprocess.PIPE, text=True) as worker:
+        try:
+            result(app, app.client.submit(Submit(app.name, {}, keep_result=True)))
+            worker.terminate()
+            eventually(lambda: list(tmp_path.glob("closed-*")) or worker.poll() is not None)
+            worker.terminate()
+            log = worker.communicate(timeout=PATIENCE)[1]
+        finally:
+            worker.kill()
+    assert list(tmp_path.glob("closed-*"))
+    assert "lifespan" in log
+    assert "blocked" not in log
