@@ -30,7 +30,6 @@ from ._runtime.job_context import is_working
 from ._serialization.values import AppValues
 from ._steps.journal import HandlesCancel
 from ._transport import node_addresses
-from ._worker.abandoned import DEFAULT_MAX_ABANDONED
 from .batch import BatchFunction, BatchOptions, check_options, for_one_item
 from .client import Client
 from .codec import RAW
@@ -68,6 +67,13 @@ class Every:
     task: Submit
     time_zone: str
     missed: Literal["last", "all", "none"]
+
+
+class _LifespanState:
+    """Unlike a property, it lets a program assign the attribute."""
+
+    def __get__(self, app: "App | None", _: object = None) -> Any:
+        return self if app is None else app._lifespan.state
 
 
 class App(Registry, TaskCalls):
@@ -138,10 +144,8 @@ class App(Registry, TaskCalls):
         """
         return _without_value(self._lifespan.open())
 
-    @property
-    def state(self) -> Any:
-        """The value that the app's lifespan has yielded."""
-        return self._lifespan.state
+    state: Any = _LifespanState()
+    """The value that the app's lifespan has yielded, unless the program has assigned another one."""
 
     @overload
     def task(self, function: Callable[P, R]) -> TaskFunction[P, R]: ...
@@ -423,7 +427,7 @@ class App(Registry, TaskCalls):
         lease: timedelta = timedelta(seconds=30),
         grace: timedelta = timedelta(seconds=20),
         time_limit: timedelta | None = None,
-        max_abandoned: int = DEFAULT_MAX_ABANDONED,
+        max_abandoned: int | None = None,
     ) -> Worker[bytes]:
         """Creates a worker for the given queues, or for all of the app's queues. `corndogs-worker` runs this worker.
 

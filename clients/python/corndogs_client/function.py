@@ -163,7 +163,7 @@ class TaskFunction(Generic[P, R]):
         not_before = datetime.now(timezone.utc) + self._delay if self._delay else self._options.not_before
         key = key or self._options.unique_key
         if key and (self.shares_key or self.aliases):
-            metadata.setdefault(SHARED_KEY, "*" if self.shares_key else ",".join(self.aliases))
+            metadata.setdefault(SHARED_KEY, ",".join(("*", *self.aliases) if self.shares_key else self.aliases))
         if self._options.unique_mode != "keep":
             self._check_unique_mode(bool(key or self._unique), not_before is not None)
         built = self._options._for_call(payload, metadata, self._costs.of(known), key, not_before)

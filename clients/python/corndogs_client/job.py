@@ -99,8 +99,7 @@ class Job(Steps, Generic[T]):
         if timeout is not None and timeout <= timedelta(0):
             raise ValueError(f"timeout: must be positive, got {timeout}")
         if isinstance(max_attempts, DefaultAttempts) and isinstance(backoff, RetryBackoff) and backoff.cap is None:
-            cap = max(backoff.initial, DEFAULT_BACKOFF.cap or backoff.initial)
-            backoff = replace(backoff, cap=cap, jitter_percent=backoff.jitter_percent or DEFAULT_BACKOFF.jitter_percent)
+            backoff = replace(backoff, cap=max(backoff.initial, DEFAULT_BACKOFF.cap or backoff.initial))
         timeout_s = None if timeout is None else timeout.total_seconds()
         return Retrying(self._journal(), partial(_step_retry, max_attempts, backoff), timeout_s)
 

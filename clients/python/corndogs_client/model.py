@@ -32,8 +32,8 @@ class RetryBackoff:
     initial: timedelta
     """The delay after the first attempt, rounded up to whole seconds, from 1 second to 365 days."""
     cap: timedelta | None = None
-    """The maximum delay. Without one, a task with the default max_attempts gets the default cap and jitter, but never a
-    cap below `initial`; for other tasks, None means 365 days."""
+    """The maximum delay. Without one, a task with the default max_attempts gets the default cap, but never one below
+    `initial`; for other tasks, None means 365 days."""
     factor_percent: int = 200
     """Each delay as a percentage of the previous one: 100 is a fixed delay, 200 doubles it, 10,000 is the maximum."""
     jitter_percent: int = 0

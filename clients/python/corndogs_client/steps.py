@@ -220,6 +220,7 @@ class Steps:
     def uncancelable(self) -> Iterator[None]:
         """Lets the block's steps and waits run although the task is canceled. Put compensations and cleanup in it."""
         journal = self._journal()
+        journal.cancel_state.has_compensated |= journal.cancel_state.was_raised
         if not journal.is_strict:
             lenient_cancel.enter_uncancelable(journal)
         token = deferring_cancel.set(journal)

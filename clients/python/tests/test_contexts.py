@@ -4,14 +4,16 @@ import asyncio
 import functools
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, nullcontext, suppress
 from contextvars import ContextVar
+from unittest import mock
 
 import pytest
 from driving import SECOND, address, eventually, result
 from servers import PATIENCE
 
 from corndogs_client import App, Dead, Suspended, TaskFailed, current_job
+from corndogs_client._runtime.warn_once import warn_once
 
 session = ContextVar("session")
 
@@ -222,3 +224,74 @@ def test_threads_do_not_share_a_lifespan_that_ends_with_one_submit():
         has_started.wait(PATIENCE)
         nap.submit(0.2)
         first.result()
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+@pytest.mark.parametrize("waits", ["in the loop", "despite a cancellation", "in the thread"])
+def test_an_ordinary_function_does_not_start_after_its_attempt_has_ended_in_around(app, waits, is_batch):
+    log = []
+
+    @asynccontextmanager
+    async def in_the_loop():
+        log.append("waiting")
+        try:
+            with nullcontext() if waits == "in the loop" else suppress(asyncio.CancelledError):
+                await asyncio.sleep(PATIENCE * 2)
+            yield
+        finally:
+            log.append("left")
+
+    @contextmanager
+    def in_the_thread():
+        log.append("waiting")
+        eventually(lambda: current_job().cancelled)
+        try:
+            yield
+        finally:
+            log.append("left")
+
+    def mail(items: list[int]) -> None:
+        log.append("mail")
+
+    app.around = in_the_thread if waits == "in the thread" else in_the_loop
+    task = app.batch(size=1)(mail).submit(7) if is_batch else app.task(mail).submit([7])
+    with app.working():
+        eventually(lambda: log)
+        app.cancel(task)
+        eventually(lambda: "left" in log)
+    assert log == ["waiting", "left"]
+
+
+@pytest.mark.parametrize("is_async", [True, False])
+@pytest.mark.parametrize("is_in_place", [True, False])
+def test_a_suspension_that_leaves_around_after_a_step_warns_once(app, shared_server, caplog, is_async, is_in_place):
+    warn_once.cache_clear()
+    app, *_ = app_with_pool(app.name, address(shared_server), [], is_async)
+
+    @app.task(keep_result=True)
+    def order(has_step: bool) -> None:
+        if has_step:
+            current_job().step("insert", lambda: None)
+        current_job().wait("paid")
+
+    with app.in_place(signals={"paid": None}) if is_in_place else app.working():
+        for has_step, warnings in (False, 0), (True, 1), (True, 1):
+            task = order.submit(has_step)
+            if not is_in_place:
+                eventually(lambda task=task: app.client.get(task).status == "suspended")
+                app.signal(task, "paid")
+            result(app, task)
+            assert caplog.text.count("commit inside each step") == warnings
+
+
+def test_a_program_can_assign_its_own_state():
+    app = App("shop")
+    assert not hasattr(app, "state")
+    app.state = "own"
+    assert app.state == "own"
+
+    app, ordinary, _ = app_with_pool("shop", None, [], is_async=True)
+    with app.in_place():
+        with mock.patch.object(app, "state", "fake", create=True):
+            assert app.result(ordinary.submit()) == "session of fake"
+        assert app.result(ordinary.submit()) == "session of pool"

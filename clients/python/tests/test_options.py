@@ -1,14 +1,16 @@
 """Options that two functions share, or that act differently in place, cause a warning."""
 
 import asyncio
+import logging
+import sys
 import time
 from contextlib import nullcontext
 from datetime import datetime, timedelta, timezone
 
 import pytest
-from driving import result
+from driving import eventually, result
 
-from corndogs_client import InvalidArgument, ResultMissing, RetryBackoff, current_job
+from corndogs_client import CancelAt, Canceled, InvalidArgument, ResultMissing, RetryBackoff, current_job
 from corndogs_client._runtime.warn_once import warn_once
 
 
@@ -133,3 +135,66 @@ def test_a_large_batch_is_split_only_on_request(app, caplog):
 def test_a_first_delay_alone_keeps_the_default_cap(app, seconds, options, cap):
     task = define(app, "mail", backoff=RetryBackoff(timedelta(seconds=seconds)), **options).submit(7)
     assert (app.client.get(task).retry_backoff.cap or timedelta(days=365)) == timedelta(seconds=cap)
+
+
+def test_a_function_that_shares_its_key_with_all_still_lists_its_aliases(app):
+    mail = define(app, "mail", unique="order-{order}", aliases=["send"], shares_key=True)
+    assert mail.task(7).metadata["corndogs.shared_key"] == "*,send"
+
+
+def test_a_submit_in_place_does_not_merge_into_a_canceled_task(app):
+    drafts = []
+
+    @app.task(unique="document", handles_cancel="strict")
+    def publish(version: int) -> None:
+        current_job().step("draft", drafts.append, version)
+        try:
+            current_job().sleep("review", timedelta(hours=2))
+        except Canceled:
+            with current_job().uncancelable():
+                current_job().step("restart", lambda: publish.submit(2).uuid)
+
+    with app.in_place(inputs=[CancelAt(timedelta(hours=1))]):
+        publish.submit(1)
+    assert drafts == [1, 2]
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="optional: TaskGroup requires Python 3.11")
+@pytest.mark.parametrize("compensates", [False, True])
+def test_a_cancellation_that_passes_except_in_a_group_warns(app, caplog, compensates):
+    caught = Exception if compensates else Canceled
+
+    @app.task(handles_cancel="strict")
+    async def trip() -> None:
+        job = current_job()
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(job.await_("paid"))
+        except caught:
+            with job.uncancelable():
+                await job.astep("undo", lambda: None)
+            raise
+
+    with app.in_place(inputs=[CancelAt(timedelta(hours=1))]):
+        trip.submit()
+    assert ("except* Canceled" in caplog.text) != compensates
+
+
+def test_a_handler_that_raises_canceled_without_a_cancellation_warns(app, caplog):
+    @app.task(handles_cancel="strict", max_attempts=1)
+    def refund() -> None:
+        raise Canceled
+
+    with app.working():
+        task = refund.submit()
+        eventually(lambda: app.client.get(task).status == "dead")
+    assert "raise Dead" in caplog.text
+
+
+def test_the_task_fields_of_the_log_exist_outside_a_worker(app, caplog):
+    log, formatter = logging.getLogger("shop"), logging.Formatter("%(corndogs_function)s|%(corndogs_task)s|%(message)s")
+    log.warning("web")
+    log.warning("submitted", extra={"corndogs_task": "own"})
+    with app.in_place():
+        task = app.task(name="mail")(lambda: log.warning("sent")).submit()
+    assert list(map(formatter.format, caplog.records)) == ["||web", "|own|submitted", f"mail|{task.uuid}|sent"]

@@ -10,9 +10,14 @@ from contextlib import (
     AbstractContextManager,
     AsyncExitStack,
     asynccontextmanager,
+    nullcontext,
     suppress,
 )
 from typing import Any, TypeVar, cast
+
+from .._runtime.job_context import current_job
+from .._runtime.warn_once import warn_once
+from ..errors import StepError, Suspended
 
 T = TypeVar("T")
 
@@ -38,6 +43,26 @@ class _Ordinary(AbstractAsyncContextManager[Any]):
         return self._manager.__exit__(*error)
 
 
+class InsideAround(AbstractContextManager[None]):
+    """Surrounds a function inside its app's `around`, which may have waited, and may be a transaction."""
+
+    def __init__(self, around: Context) -> None:
+        self._job = None if around is nullcontext else current_job()
+
+    def __enter__(self) -> None:
+        if self._job is not None and self._job.cancelled:
+            raise Suspended("the attempt ended before its function started")
+
+    def __exit__(self, kind: object, *_: object) -> None:
+        # A batch has no journal.
+        with suppress(StepError):
+            if kind is not None and self._job is not None and self._job._journal().has_progress:
+                warn_once(
+                    "a wait or an error has left `around` with an exception after a step was saved; if `around` is a "
+                    "transaction, it rolls back the step's writes, which no replay repeats, so commit inside each step"
+                )
+
+
 def call_within(manager: Manager, call: Callable[[], T], loop: asyncio.AbstractEventLoop) -> T | None:
     """Calls an ordinary function in this thread. An async manager runs in the loop, to which its resources belong, and
     the function sees the context variables that it sets.
@@ -48,10 +73,15 @@ def call_within(manager: Manager, call: Callable[[], T], loop: asyncio.AbstractE
         return None
     entered: Future[contextvars.Context | None] = Future()
     ended: Future[_Outcome] = Future()
+    cancellation = current_job()._cancelled
 
     async def hold() -> _Outcome:
+        if cancellation.is_requested:
+            return None, Suspended("the attempt has ended")
+        cancellation.entering = asyncio.current_task()
         try:
             async with manager:
+                cancellation.entering = None
                 entered.set_result(contextvars.copy_context())
                 value, error = await asyncio.wrap_future(ended)
                 if error is not None:
@@ -77,6 +107,10 @@ def call_within(manager: Manager, call: Callable[[], T], loop: asyncio.AbstractE
 def result_in(loop: asyncio.AbstractEventLoop, future: "Future[T]") -> T:
     """Waits for work in a loop, which a task process or a test stops while an ordinary function runs."""
     return future.result() if loop.is_running() else loop.run_until_complete(asyncio.wrap_future(future, loop=loop))
+
+
+class StateUnavailable(RuntimeError, AttributeError):
+    """Also an AttributeError, so that `hasattr` works in a program that assigns its own `app.state`."""
 
 
 class Lifespan:
@@ -109,7 +143,7 @@ class Lifespan:
     @property
     def state(self) -> Any:
         if self._opened is None or not self._opened.done():
-            raise RuntimeError(
+            raise StateUnavailable(
                 "app.state exists only while the app's lifespan is open: in a worker, or inside `async with app.lifespan()`"
             )
         return self._opened.result()

@@ -3,17 +3,20 @@
 import asyncio
 from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
+from itertools import compress
 from typing import Any
 
 from .._proto import corndogs_pb2 as pb
+from .._runtime.job_context import current_batch, current_job, set_current_batch
 from .._worker.dead_hook import DeadHook
 from .._worker.outcomes import Declined
 from .._worker.policy import BatchPolicy, Dispatcher, Policy
 from ..batch import BatchFunction, outcomes_of
+from ..errors import Suspended
 from ..function import TaskFunction
 from ..job import Job
 from ..model import DEFAULT_BACKOFF, DefaultAttempts, Submit, Task
-from .contexts import as_async, call_within
+from .contexts import InsideAround, as_async, call_within
 from .registry import Registry
 
 
@@ -54,16 +57,18 @@ class FunctionHandler(Dispatcher):
 
     def _batch_policy(self, function: BatchFunction[Any]) -> BatchPolicy:
         def outcomes(items: list[Any]) -> list[Any]:
-            with function._keeping_order(items) as given:
-                return list(map(checked, outcomes_of(function(given), len(items))))
+            live = _LiveItems(items)
+            with function._keeping_order(live.items) as given:
+                return live.outcomes(function(given))
 
         def call(items: list[Any]) -> Any:
             return call_within(self._app.around(), lambda: outcomes(items), self._loop)
 
         async def acall(items: list[Any]) -> list[Any]:
             async with as_async(self._app.around()):
-                with function._keeping_order(items) as given:
-                    return list(map(checked, outcomes_of(await function(given), len(items))))
+                live = _LiveItems(items)
+                with function._keeping_order(live.items) as given:
+                    return live.outcomes(await function(given))
 
         def decode(task: Task) -> Any:
             return self._decode(task)[1]["item"]
@@ -84,11 +89,33 @@ class FunctionHandler(Dispatcher):
         function, arguments = self._decode(job.task)
         if function.is_coroutine:
             return self._await(function, arguments)
-        return call_within(self._app.around(), lambda: checked(function.function(**arguments)), self._loop)
+        return call_within(self._app.around(), lambda: self._call(function, arguments), self._loop)
+
+    def _call(self, function: TaskFunction[Any, Any], arguments: dict[str, Any]) -> Any:
+        with InsideAround(self._app.around):
+            return checked(function.function(**arguments))
 
     async def _await(self, function: TaskFunction[Any, Any], arguments: dict[str, Any]) -> Any:
         async with as_async(self._app.around()):
-            return checked(await function.function(**arguments))
+            with InsideAround(self._app.around):
+                return checked(await function.function(**arguments))
+
+
+class _LiveItems:
+    """The items of the current batch whose attempts have not ended while `around` waited."""
+
+    def __init__(self, items: list[Any]) -> None:
+        jobs = current_batch()
+        self._is_live = [not job.cancelled for job in jobs]
+        self.items = list(compress(items, self._is_live))
+        if not self.items:
+            raise Suspended("all attempts ended before their function started")
+        set_current_batch(current_job(), list(compress(jobs, self._is_live)))
+
+    def outcomes(self, returned: Any) -> list[Any]:
+        """Returns an outcome for each original item."""
+        given = map(checked, outcomes_of(returned, len(self.items)))
+        return [next(given) if is_live else Suspended("the attempt has ended") for is_live in self._is_live]
 
 
 def checked(result: Any) -> Any:

@@ -28,7 +28,7 @@ from .._submits import shared_keys
 from ..job import Dead, Done, Gather, Job, Next, Retry
 from ..model import Part, Submit, Task
 from . import django_testing
-from .contexts import Manager, as_async, result_in
+from .contexts import InsideAround, Manager, as_async, result_in
 from .function_handler import checked
 from .in_place_steps import InPlaceMessaging
 from .key_users import KeyUsers
@@ -146,11 +146,12 @@ class InPlace:
         journal, began = self._journal(store), now()
         try:
             with self._working(journal.attempt.task, journal) as (around, call):
+                inside = InsideAround(self._app.around)
                 if not blocks or not isinstance(around, AbstractContextManager):
-                    work = _awaited(around, call, journal)
+                    work = _awaited(around, inside, call, journal)
                     result = _finished(work) if blocks else await work
                 else:
-                    with around:
+                    with around, inside:
                         if inspect.isawaitable(result := call()):
                             result = _finished(_drained(result, journal))
         except BaseException as error:
@@ -326,8 +327,8 @@ def _batch(tasks: Iterable[Submit], is_atomic: bool) -> list[Submit]:
     return batch
 
 
-async def _awaited(around: Manager, call: Callable[[], Any], journal: Journal) -> Any:
-    async with as_async(around):
+async def _awaited(around: Manager, inside: InsideAround, call: Callable[[], Any], journal: Journal) -> Any:
+    async with as_async(around), as_async(inside):
         result = await django_testing.called(call) if django_testing.is_used() else call()
         return await _drained(result, journal) if inspect.isawaitable(result) else result
     return None

@@ -91,8 +91,8 @@ class Timeline:
         return Entry(store, self.clock.now + delay_s, request.after, is_under_child, runs)
 
     def holder(self, request: pb.SubmitTaskRequest) -> Task | None:
-        """Returns the live task that has a submit's unique key."""
-        stores = (each.store for each in self._live)
+        """Returns the live task that has a submit's unique key, unless it is canceled."""
+        stores = (each.store for each in self._live if not each.store.is_canceling)
         return next((store.task for store in stores if not store.outcome and _has_key(request, store.task)), None)
 
     def _submit_child(self, parent: MemoryStore, wait: pb.Wait) -> MemoryStore:

@@ -1,8 +1,10 @@
 """The requests that a handler should stop, and which of its steps have seen them."""
 
+import asyncio
 from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from typing import Any
 
 from . import thread_context
 
@@ -21,6 +23,13 @@ class Cancellation:
     """Whether the task was canceled, and its handler is to compensate. This doesn't interrupt the attempt."""
     root: object = None
     """The handler's own asyncio task, or the id of its thread."""
+    entering: "asyncio.Task[Any] | None" = None
+    """The asyncio task that is entering an async `around` for an ordinary function, whose thread can't be cancelled."""
+
+    def interrupt_entering(self) -> None:
+        """Must be called in the application's event loop."""
+        if self.entering is not None:
+            self.entering.cancel()
 
     def check(self) -> bool:
         """Tells the handler whether it should stop."""

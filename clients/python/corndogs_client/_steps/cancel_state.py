@@ -8,7 +8,7 @@ UNPROTECTED = "cancellation/unprotected"
 
 class CancelState:
     def __init__(self) -> None:
-        self.was_raised = self.has_handler_ended = False
+        self.was_raised = self.has_handler_ended = self.has_compensated = False
 
         # The rest is for lenient_cancel.py.
         self.is_protected = False

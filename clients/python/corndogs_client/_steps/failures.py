@@ -47,6 +47,10 @@ class RaisedErrors:
             value=_state(error),
         )
 
+    def add_fatal(self, name: str, error: Exception) -> None:
+        """Records the error with which a step ends the attempt, and which the handler can't catch."""
+        self._errors[name] = error
+
     def forget(self, name: str) -> bool:
         """Forgets the error of a step that the handler tries again. Returns whether there was one."""
         self._unreported.pop(name, None)

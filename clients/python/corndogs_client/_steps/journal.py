@@ -184,8 +184,18 @@ class Journal:
         raise self.interruption or Suspended(why)
 
     def is_cancellation(self, error: BaseException) -> bool:
-        """Whether the handler ends with the cancellation that it was told of, which is not a failure."""
-        return self.cancel_state.was_raised and all(isinstance(each, Canceled) for each in leaves(error))
+        """Whether the handler ends with the cancellation that it was told of, which is not a failure. Warns if the
+        handler has probably meant something else.
+        """
+        state = self.cancel_state
+        if not all(isinstance(each, Canceled) for each in leaves(error)):
+            return False
+        if state.was_raised and not isinstance(error, Canceled) and not state.has_compensated:
+            self.warn(
+                "Canceled left the handler inside an exception group, and nothing was compensated in "
+                "job.uncancelable(); around a TaskGroup, catch it with `except* Canceled`"
+            )
+        return state.was_raised
 
     async def enter(self, name: str, blocks: bool) -> "Future[None]":
         """Admits an operation that writes a name. The task doesn't suspend until `leave`."""

@@ -131,6 +131,8 @@ class StepRun:
         else:
             journal.errors.add_plain(self._stored(), error, attempt.fallback_max_attempts)
             return None
+        if retry is None:
+            journal.errors.add_fatal(self.name, error)
         if retry is None or attempt.cancellation.is_requested:
             journal.interrupt(f"the step {self.name!r} was interrupted", error if retry is None else None)
         count = self._stored().failure.count + 1

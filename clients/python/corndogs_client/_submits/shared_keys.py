@@ -36,7 +36,7 @@ def checked(request: pb.SubmitTaskRequest, task: Task) -> Task:
     if collide(request.metadata, task.metadata):
         object.__setattr__(task, "_requested_function", function)
     job = current_job_or_none()
-    if job is not None and job.task.uuid == task.uuid and request.metadata.get(SHARED_KEY) != "*":
+    if job is not None and job.task.uuid == task.uuid and not _shares(request.metadata, "*"):
         warn_once(
             f"{task.metadata.get(FUNCTION, 'a handler')} submitted {function} with its own task's unique key, so no task "
             "was created; return it as the next task instead, or give it another key"

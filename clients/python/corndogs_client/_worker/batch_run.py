@@ -109,6 +109,7 @@ class BatchRun:
             self._post(self._cancel_coroutine)
 
     def _cancel_coroutine(self) -> None:
+        self._cancelled.interrupt_entering()
         if self._coroutine is not None and self._coroutine.cancel():
             self._cancelled.was_seen = True
 

@@ -208,6 +208,7 @@ class Handler(Generic[T]):
             self.post(lambda: self._cancel(held))
 
     def _cancel(self, held: HeldTask) -> None:
+        held.cancelled.interrupt_entering()
         if held.running is not None and not held.running.done():
             held.cancelled.was_seen = True
             held.running.cancel()

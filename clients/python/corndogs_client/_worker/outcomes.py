@@ -17,7 +17,7 @@ from .._runtime.warn_once import warn_once
 from .._steps.failures import leaves
 from .._steps.races import UnknownWinner
 from ..codec import RAW, Codec
-from ..errors import StepError, Suspended
+from ..errors import Canceled, StepError, Suspended
 from ..job import Dead, Done, Gather, Next, Retry
 from ..model import RetryBackoff, Submit, Task
 from . import error_details
@@ -75,6 +75,11 @@ def raised(held: HeldTask, error: BaseException) -> pb.WorkAct | None:
     if held.is_lost or (was_cancelled and not isinstance(error, Retry | Dead)):
         # An exception raised during cancellation is not a failure.
         return None
+    if isinstance(error, Canceled) and not held.cancelled.is_task_canceling:
+        warn_once(
+            f"{held.task.metadata.get(wire.FUNCTION, 'a handler')} raised Canceled, but its task was not canceled, so "
+            "the attempt fails like any other; to end the task without retries, return or raise Dead"
+        )
     if isinstance(error, SystemExit | KeyboardInterrupt):
         error = _with_cause(f"the handler exited with {error!r}", error)
     elif isinstance(error, asyncio.CancelledError):
