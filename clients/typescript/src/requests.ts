@@ -78,7 +78,7 @@ export function backoffOf({ initial, cap, factor = 2, jitter = 0 }: Backoff): wi
   };
 }
 
-/** Without attempts or a cap, a policy keeps the default cap and jitter. For a submit, the server applies that rule. */
+/** Without attempts or a cap, a policy gets the default cap. For a submit, the server applies that rule. */
 export function policyBackoffOf({
   backoff,
   maxAttempts,
@@ -86,8 +86,7 @@ export function policyBackoffOf({
   if (!backoff) return undefined;
   const given = backoffOf(backoff);
   if (maxAttempts !== undefined || given.cap) return given;
-  const jitterPercent = backoff.jitter === undefined ? DEFAULT_BACKOFF.jitterPercent : given.jitterPercent;
-  return { ...given, cap: Math.max(DEFAULT_BACKOFF.cap, Number(given.initial)), jitterPercent };
+  return { ...given, cap: Math.max(DEFAULT_BACKOFF.cap, Number(given.initial)) };
 }
 
 /** Encodes a 64-bit integer. Rejects NaN, which JSON would turn into `null` and the server would read as 0. */
@@ -162,7 +161,7 @@ function warnOfIgnored(
 
 /** A renamed function shares its keys with the tasks that were queued under its aliases. */
 function sharingOf({ definition: { options: usual }, options: own }: SubmissionData): Record<string, string> | undefined {
-  const names = (own.sharesKey ?? usual.sharesKey) ? "*" : usual.aliases?.join(",");
+  const names = [...((own.sharesKey ?? usual.sharesKey) ? ["*"] : []), ...(usual.aliases ?? [])].join(",");
   return names ? { [SHARED_KEY]: names } : undefined;
 }
 

@@ -13,14 +13,14 @@ export function functionOf({ metadata }: Labeled): string {
   return metadata?.[wire.FUNCTION] ?? "";
 }
 
-function sharesWith({ metadata }: Labeled, other: Labeled): boolean {
-  return (metadata?.[SHARED_KEY] ?? "").split(",").some((name) => name === "*" || name === functionOf(other));
+function sharesWith({ metadata }: Labeled, other: string): boolean {
+  return (metadata?.[SHARED_KEY] ?? "").split(",").some((name) => name === "*" || name === other);
 }
 
 /** Whether two tasks have different functions, and neither shares its key with the other. */
 export function collide(one: Labeled, other: Labeled): boolean {
   const [first, second] = [functionOf(one), functionOf(other)];
-  return first !== "" && second !== "" && first !== second && !sharesWith(one, other) && !sharesWith(other, one);
+  return first !== "" && second !== "" && first !== second && !sharesWith(one, second) && !sharesWith(other, first);
 }
 
 /** Explains why the task that a submit has returned can't provide its result, if that is so. */
@@ -31,7 +31,7 @@ export function collisionOf(request: wire.Submit, task: wire.Task): string | und
 }
 
 export function warnOfOwnKey(request: wire.Submit, task: wire.Task, warn: (message: string) => void): void {
-  if (!request.uniqueKey || currentAttempt()?.task.uuid !== task.uuid || request.metadata?.[SHARED_KEY] === "*") return;
+  if (!request.uniqueKey || currentAttempt()?.task.uuid !== task.uuid || sharesWith(request, "*")) return;
   const problem = `${functionOf(task) || "a handler"} submitted ${functionOf(request)} with its own task's unique key`;
   warn(`${problem}, so no task was created; pass it to \`next\` instead, or give it another key`);
 }

@@ -9,15 +9,15 @@ export interface Backoff {
   /** The delay after the first failure. */
   initial: Span;
   /**
-   * The maximum delay. If `maxAttempts` is omitted too, the default is one hour or `initial`, whichever is longer, and
-   * `jitter` defaults to 0.2. Otherwise, it is one year.
+   * The maximum delay. If `maxAttempts` is omitted too, the default is one hour or `initial`, whichever is longer.
+   * Otherwise, it is one year.
    */
   cap?: Span;
   /** The multiplier applied to each successive delay, from 1 to 100; default: 2. */
   factor?: number;
   /**
    * Shortens each delay randomly by up to this fraction, from 0 to 1, so that tasks that fail together don't retry
-   * together. For a task, 0 is the same as omitting it.
+   * together. Default: 0.
    */
   jitter?: number;
 }

@@ -77,6 +77,26 @@ test("a worker is unhealthy while abandoned handlers occupy all slots", async (t
   await until(() => worker.health().ok);
 });
 
+test("by default, a worker with as many abandoned handlers as slots is unhealthy, but works", async (t) => {
+  const end = new Latch();
+  t.after(() => end.set());
+  const statusOf = async (queue: string, maxAbandoned?: number) => {
+    const { worker, probe } = probed(server.address, { concurrency: 1, maxAbandoned });
+    const hung = defineTask("hung", { queue, timeLimit: { milliseconds: 10 }, maxAttempts: 1 });
+    const quick = defineTask("quick", { queue, keepResult: true });
+    const { client } = working(
+      t,
+      worker.handle(hung, () => end.promise).handle(quick, () => {}),
+    );
+    await client.submit(hung);
+    await client.result(await client.submit(quick));
+    return probe();
+  };
+  const [usual, tolerant] = await Promise.all([statusOf("usual"), statusOf("tolerant", 1)]);
+  assert.match(usual, /^503 .*abandoned/);
+  assert.equal(tolerant, "200 ok\n");
+});
+
 test("an invalid or occupied port is a startup error", async (t) => {
   const [first, idle] = [probed(server.address), defineTask("idle")];
   working(

@@ -3,8 +3,8 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, defineTask, ResultMissing } from "corndogs-client";
 import { inPlace, withServer } from "corndogs-client/testing";
-import { Worker } from "corndogs-client/worker";
-import { policyBackoffOf } from "../src/requests.js";
+import { Canceled, Worker } from "corndogs-client/worker";
+import { policyBackoffOf, requestOf } from "../src/requests.js";
 import { recorder } from "./helpers.js";
 
 function setUp() {
@@ -189,13 +189,13 @@ test("a batch above 1,000 tasks warns once, unless the caller has chosen", async
   );
 });
 
-test("a policy without attempts or a cap keeps the default cap and jitter", () => {
+test("a policy without attempts or a cap gets the default cap, and no jitter", () => {
   const limitsOf = (options: Parameters<typeof policyBackoffOf>[0]) => {
     const { cap = 0, jitterPercent } = policyBackoffOf(options) ?? {};
     return [Number(cap), Number(jitterPercent)];
   };
   const initial = { seconds: 10 };
-  assert.deepEqual(limitsOf({ backoff: { initial } }), [3600, 20]);
+  assert.deepEqual(limitsOf({ backoff: { initial } }), [3600, 0]);
   assert.deepEqual(limitsOf({ backoff: { initial: { hours: 2 }, jitter: 0 } }), [7200, 0]);
   assert.deepEqual(limitsOf({ backoff: { initial }, maxAttempts: 25 }), [0, 0]);
   assert.deepEqual(limitsOf({ backoff: { initial, cap: { minutes: 1 } } }), [60, 0]);
@@ -206,4 +206,27 @@ test("concurrent submits of one key have results in place", async () => {
   worker.handle(charge, () => sleep(1, 7));
   const request = async () => client.result(await client.submit(charge, undefined, KEY));
   await inPlace(worker, async () => assert.deepEqual(await Promise.all([request(), request()]), [7, 7]));
+});
+
+test("a definition that shares its key with all still lists its aliases", async () => {
+  const renamed = defineTask("mail", { aliases: ["send"], sharesKey: true });
+  assert.equal((await requestOf(renamed.with(undefined, KEY), {})).metadata?.["corndogs.shared_key"], "*,send");
+});
+
+test("a submit in place does not merge into a canceled task", async () => {
+  const [{ client, worker }, drafts] = [setUp(), [] as number[]];
+  const publish = defineTask<{ version: number }>("publish", { handlesCancel: "strict" });
+  worker.handle(publish, async ({ version }, job) => {
+    await job.step("draft", () => drafts.push(version));
+    await job.sleep("review", { hours: 2 * (2 - version) }).catch(() => client.submit(publish, { version: 2 }, KEY));
+  });
+  await inPlace(worker, () => client.submit(publish, { version: 1 }, KEY), { inputs: [{ at: { hours: 1 }, cancel: true }] });
+  assert.deepEqual(drafts, [1, 2]);
+});
+
+test("a handler that throws Canceled without a cancellation warns", async () => {
+  const { client, worker, count } = setUp();
+  worker.handle(charge, () => Promise.reject(new Canceled("refused")));
+  await assert.rejects(inPlace(worker, () => client.submit(charge, undefined, { maxAttempts: 1 })));
+  assert.equal(count(/throw Dead/), 1);
 });

@@ -75,6 +75,18 @@ async function wait({ signal, task }: Job, stays: boolean): Promise<void> {
   while (!Atomics.load(go, 0)) await sleep(20, undefined, stays ? {} : { signal });
 }
 
+async function around(job: Job, handler: () => Promise<unknown>): Promise<void> {
+  say({ event: "around", task: job.task.uuid });
+  await wait(job, true);
+  await handler().finally(() => say({ event: "left", task: job.task.uuid }));
+}
+
+async function onDead({ uuid }: corndogs.Task): Promise<void> {
+  say({ event: "on_dead", task: uuid });
+  while (!Atomics.load(go, 0)) await sleep(20, undefined, { ref: false });
+  say({ event: "left", task: uuid });
+}
+
 async function work(jobs: Pick<Job, "task" | "signal">[], seconds: number, mode: string): Promise<void> {
   let finished = false;
   const write = (event: string) => {
@@ -104,17 +116,18 @@ function prompt({ task }: Job, fields: Loose, signal?: AbortSignal): Promise<Loo
 class EffectError extends Error {}
 
 function effect(
-  { name, tag, max_attempts, backoff_s = 1, timeout_s, cooperative, until_cancel }: Loose,
+  { name, tag, max_attempts, backoff_s, timeout_s, cooperative, until_cancel, throttles }: Loose,
   job: Job,
 ): Promise<unknown> {
   const work = async (key: string) => {
     const { value, error } = await prompt(job, { tag, key }, cooperative ? job.signal : undefined);
-    if (error !== undefined) throw new EffectError(error);
+    if (error !== undefined)
+      throw throttles ? new RetryAfter({ seconds: 600 }, error, { counts: false }) : new EffectError(error);
     while (until_cancel && !job.cancelRequested) await sleep(20);
     return value;
   };
-  const policy = { maxAttempts: max_attempts, backoff: { initial: { seconds: backoff_s } } };
-  return job.step(name, work, max_attempts ? { ...policy, timeout: timeout_s && { seconds: timeout_s } } : {});
+  const policy = { maxAttempts: max_attempts, backoff: { initial: { seconds: backoff_s ?? 1 } } };
+  return job.step(name, work, max_attempts || backoff_s ? { ...policy, timeout: timeout_s && { seconds: timeout_s } } : {});
 }
 
 async function together({ steps, settles, limit }: Loose, job: Job): Promise<unknown[]> {
@@ -140,6 +153,7 @@ const CAUGHT = [
   [ChildFailed, "child"],
   [StepFailed, "step"],
   [EffectError, "step"],
+  [RetryAfter, "step"],
 ] as const;
 
 async function attempt({ steps, catch: handlers, rethrow, if_last }: Loose, job: Job): Promise<unknown> {
@@ -358,6 +372,7 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
     queue_weights,
     batch_size,
     linger_s,
+    hooks = [],
     functions = batch_size ? [] : ["act", "values"],
   }) => {
     const worker = new Worker(client, {
@@ -369,6 +384,8 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
       timeLimit: default_time_limit_s && { seconds: default_time_limit_s },
       lease: { seconds: lease_s },
       grace: { seconds: grace_s },
+      around: hooks.includes("around") ? around : undefined,
+      onDead: hooks.includes("on_dead") ? onDead : undefined,
     });
     if (batch_size) worker.handleBatch(bulk, { size: batch_size, linger: { seconds: linger_s } }, doBatch);
     const options = { maxAttempts: max_attempts, timeLimit: time_limit_s && { seconds: time_limit_s } };

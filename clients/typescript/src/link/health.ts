@@ -9,7 +9,7 @@ const STUCK_MS = 30_000;
 export const PULSE_MS = 500;
 export const NOT_RUNNING = "the worker is not running";
 
-const [PULSE, OCCUPIED] = [0, 1];
+const [PULSE, OCCUPIED, UNHEALTHY] = [0, 1, 2];
 
 /** The state of the application's thread, in memory that the link thread can read while that thread is blocked. */
 export class Vitals {
@@ -17,7 +17,7 @@ export class Vitals {
   readonly #cells: BigInt64Array;
   readonly #concurrency: number;
 
-  constructor(concurrency: number, memory = new SharedArrayBuffer(16)) {
+  constructor(concurrency: number, memory = new SharedArrayBuffer(24)) {
     this.memory = memory;
     this.#cells = new BigInt64Array(memory);
     this.#concurrency = concurrency;
@@ -27,14 +27,18 @@ export class Vitals {
     Atomics.store(this.#cells, PULSE, BigInt(Math.floor(now())));
   }
 
-  setOccupiedSlots(count: number): void {
-    Atomics.store(this.#cells, OCCUPIED, BigInt(count));
+  /** Abandoned handlers may hold the application's pool, so all count unless it has set the number that it tolerates. */
+  setAbandoned({ count, occupiedSlots }: { count: number; occupiedSlots: number }, tolerated = 0): void {
+    Atomics.store(this.#cells, OCCUPIED, BigInt(occupiedSlots));
+    Atomics.store(this.#cells, UNHEALTHY, BigInt(count - tolerated));
   }
 
   problem(time = now()): string | undefined {
     const blockedMs = time - Number(Atomics.load(this.#cells, PULSE));
     if (blockedMs > STUCK_MS + PULSE_MS) return `the event loop has been blocked for ${Math.floor(blockedMs / 1000)} s`;
-    if (Atomics.load(this.#cells, OCCUPIED) < this.#concurrency) return undefined;
+    if (Atomics.load(this.#cells, UNHEALTHY) < this.#concurrency) return undefined;
+    if (Atomics.load(this.#cells, OCCUPIED) < this.#concurrency)
+      return `the worker has at least as many abandoned handlers as slots (${this.#concurrency})`;
     return `all ${this.#concurrency} slots are occupied by handlers whose attempts have ended`;
   }
 }

@@ -278,6 +278,8 @@ export class Lease {
     // After an outage, the server has kept a lease that has expired here.
     const mayBeHeld = !this.#isLost || (this.#hasExpired && this.run?.isOverdue);
     const isHandlerRunning = this.run?.state === RUNNING;
+    if (!complete && !fail && release.hasBegun && mayBeHeld && this.#owner.phase !== "running")
+      this.#owner.log.info(`${this}: releasing it unfinished because the worker is shutting down`);
     let error: CorndogsError | undefined;
     if (complete) error = await this.#complete(complete, fallback);
     else if (mayBeHeld) error = await (fail ? this.#fail(fail, fallback) : this.#report("release", release));

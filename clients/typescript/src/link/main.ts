@@ -39,9 +39,11 @@ const nodes = new Nodes(settings, socketPool({ net, tls: () => tls }, settings.t
 const leases = new Leases(setup, nodes, log, tell);
 const [stopping, hurried, detached] = [new Latch(), new Latch(), new Latch()];
 let healthServer: Server | undefined;
+let graceEndsAt = 0;
 
 /** `hurry` ends the grace period. */
 function stop(hurry: boolean): void {
+  if (!stopping.isSet) graceEndsAt = now() + setup.graceMs;
   stopping.set();
   if (hurry) hurried.set();
 }
@@ -83,7 +85,8 @@ function end(error?: CorndogsError): void {
   healthServer?.close();
   const [bySignal, following] = [Object.keys(signals).length > 0, leases.following()];
   const refusal = error && { code: error.code, message: error.message, reason: error.reason };
-  tell({ kind: "ended", bySignal, refusal, isFollowing: following.length > 0 });
+  const graceLeftMs = hurried.isSet ? 0 : graceEndsAt - now();
+  tell({ kind: "ended", bySignal, refusal, isFollowing: following.length > 0, graceLeftMs });
   void Promise.all([detached.promise, ...following]).then(() => tell({ kind: "idle" }));
   if (!bySignal) return;
   setTimeout(() => {

@@ -13,7 +13,7 @@ export interface Setup {
   queueWeights: Record<string, number> | undefined;
   name: string;
   concurrency: number;
-  maxAbandoned: number;
+  maxAbandoned: number | undefined;
   prefetch: number | "auto";
   leaseS: number;
   graceMs: number;
@@ -115,7 +115,7 @@ export type ToProgram =
   | { kind: "dead"; task: wire.Task }
   | { kind: "log"; level: "info" | "warn" | "error"; message: string }
   | { kind: "stopping" }
-  | { kind: "ended"; bySignal: boolean; isFollowing: boolean; refusal?: Refusal }
+  | { kind: "ended"; bySignal: boolean; isFollowing: boolean; graceLeftMs: number; refusal?: Refusal }
   /** A detached thread has no more handlers to follow. */
   | { kind: "idle" };
 

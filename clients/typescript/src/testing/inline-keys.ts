@@ -39,7 +39,7 @@ export class InlineKeys {
   holderOf(submit: wire.Submit): InlineTask | undefined {
     this.warnOfCollision(submit);
     const user = this.#users.get(keyOf(submit));
-    return user?.isLive && keepsHolder(submit) ? user : undefined;
+    return user?.isLive && !user.task.isCanceling && keepsHolder(submit) ? user : undefined;
   }
 
   /** A next task of any function may continue under the key of the task that ends. */

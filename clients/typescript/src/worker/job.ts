@@ -192,6 +192,10 @@ export class Attempt implements CurrentAttempt {
     this.#aborter.abort(new DOMException(why, name));
   }
 
+  throwIfAborted(): void {
+    this.#aborter.signal.throwIfAborted();
+  }
+
   /** Calls the handler in the context of this attempt. A suspension or a misused step overrides its outcome. */
   async run({ definition, timeLimitMs }: Registration, handler: () => unknown): Promise<unknown> {
     this.#definition = definition;
@@ -210,6 +214,8 @@ export class Attempt implements CurrentAttempt {
       thrown = error;
       // The server archives the completion as a cancellation.
       if (error instanceof Canceled && this.#durable?.cancellation.wasThrown) return undefined;
+      if (error instanceof Canceled && !this.task.isCanceling)
+        this.#warn("threw Canceled, but its task was not canceled, so the attempt fails; to end the task, return or throw Dead");
       const unrecognized = this.#durable?.journal.errors.unrecognizedStep(error);
       if (unrecognized) await this.#durable?.steps.replayWithOriginalError(unrecognized);
       throw error;

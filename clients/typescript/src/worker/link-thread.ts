@@ -45,7 +45,10 @@ function startThread(workerData: Setup): Thread {
 /** Runs if the process is still alive some time after a signal has stopped a worker. */
 function exitOrExplain(log: Logger): void {
   // The tasks of the remaining handlers belong to other workers by now.
-  if (active.unfinished.some(({ calls }) => calls.size > 0)) process.exit();
+  if (active.unfinished.some(({ calls }) => calls.size > 0)) {
+    log.warn("exiting, because a handler is still running; this also ends any cleanup that follows `run`");
+    process.exit();
+  }
   const resources = [...new Set(process.getActiveResourcesInfo?.())].join(", ");
   log.warn(
     `the worker has stopped, but open resources keep the process alive (${resources}); close them after \`run\`, or call process.exit()`,
@@ -65,9 +68,12 @@ export class LinkThread implements WorkerContext {
   readonly #slots: Slots;
   readonly #vitals: Vitals;
   readonly #stepCalls = new Map<number, (answer: StepAnswer) => void>();
-  readonly #hooks = new Set<Promise<void>>();
+  readonly #hooks = new Map<Promise<void>, wire.Task>();
+  readonly #hurried = new Latch();
+  readonly #maxAbandoned: number | undefined;
   readonly #handlesSignals: boolean;
   #lastCall = 0;
+  #graceLeftMs = 0;
   #outcome: { bySignal: boolean; error?: unknown } | undefined;
 
   constructor(client: Client, handlers: Handlers, setup: Setup) {
@@ -78,6 +84,7 @@ export class LinkThread implements WorkerContext {
     setMaxListeners(0, this.stopping);
     const handlesSignals = setup.handlesSignals && isMainThread;
     this.#handlesSignals = handlesSignals;
+    this.#maxAbandoned = setup.maxAbandoned;
     this.#vitals = new Vitals(setup.concurrency);
     this.#vitals.pulse();
     this.#thread = startThread({ ...setup, handlesSignals, vitals: this.#vitals.memory });
@@ -95,7 +102,8 @@ export class LinkThread implements WorkerContext {
   }
 
   send(message: ToLink): void {
-    if (message.kind === "abandoned") this.#vitals.setOccupiedSlots(message.counts.occupiedSlots);
+    if (message.kind === "abandoned") this.#vitals.setAbandoned(message.counts, this.#maxAbandoned);
+    if (message.kind === "stop" && message.hurry) this.#hurried.set();
     if (message.kind === "stop" || message.kind === "signal") this.#slots.isClosed = true;
     this.#thread.postMessage(message);
   }
@@ -120,7 +128,16 @@ export class LinkThread implements WorkerContext {
 
   #notifyDead(task: wire.Task): void {
     const hook: Promise<void> = this.handlers.notifyDead(task, this.log).then(() => void this.#hooks.delete(hook));
-    this.#hooks.add(hook);
+    this.#hooks.set(hook, task);
+  }
+
+  /** Lets the `onDead` hooks use the rest of the grace period. */
+  async #awaitHooks(): Promise<void> {
+    const after = (ms: number) => sleep(Math.max(ms, 0), undefined, { ref: false });
+    const patience = Promise.all([after(CLEAN_UP_MS), Promise.race([after(this.#graceLeftMs), this.#hurried.promise])]);
+    await Promise.race([Promise.all(this.#hooks.keys()), patience]);
+    for (const { uuid } of this.#hooks.values())
+      this.log.warn(`task ${uuid}: the worker stops before its onDead hook has finished`);
   }
 
   #onMessage(message: ToProgram): void {
@@ -135,6 +152,7 @@ export class LinkThread implements WorkerContext {
     else if (message.kind === "idle") void this.#thread.terminate();
     else {
       const { bySignal, refusal, isFollowing } = message;
+      this.#graceLeftMs = message.graceLeftMs;
       this.#outcome = { bySignal, error: refusal && errorOf(refusal.code, refusal.message, refusal) };
       if (isFollowing) this.#detach();
       else void this.#thread.terminate();
@@ -165,7 +183,7 @@ export class LinkThread implements WorkerContext {
     for (const call of this.#slots.calls) call.abort(STOPPED);
     if (this.#handlesSignals && this.#slots.calls.size > 0) active.unfinished.push(this.#slots);
     for (const resolve of this.#stepCalls.values()) resolve({ refusal: { code: "unavailable", message: STOPPED } });
-    await Promise.race([Promise.all(this.#hooks), sleep(CLEAN_UP_MS, undefined, { ref: false })]);
+    if (this.#hooks.size > 0) await this.#awaitHooks();
     if (this.#handlesSignals) active.workers--;
     if (error) throw error;
     if (bySignal && active.workers === 0) setTimeout(() => exitOrExplain(this.log), CLEAN_UP_MS).unref();

@@ -108,18 +108,33 @@ export class Handlers {
     const { handler, batch } = registration;
     const { args, attempt } = items[0] as Item;
     const { job } = attempt;
-    if (!batch)
-      return [{ value: await attempt.run(registration, () => this.#wrap(job, () => handler(args as never, job as never))) }];
-    const given = items.map(({ args, attempt }) => ({ args, job: attempt.job }));
-    // Results are matched by position, so sorting the list in place would give them to the wrong tasks.
-    const results =
-      (await this.#wrap(job, () => handler(Object.freeze(given) as never, context as never))) ?? items.map(() => undefined);
-    if (!Array.isArray(results) || results.length !== items.length) {
+    if (batch) return this.#callBatch(handler, items, context);
+    const start = () => {
+      // `around` may have waited.
+      attempt.throwIfAborted();
+      return handler(args as never, job as never);
+    };
+    return [{ value: await attempt.run(registration, () => this.#wrap(job, start)) }];
+  }
+
+  async #callBatch(handler: Registration["handler"], items: Item[], context: Batch | undefined): Promise<Returned[]> {
+    const { attempt: first } = items[0] as Item;
+    let live = items;
+    const start = () => {
+      live = items.filter(({ attempt }) => !attempt.isAborted);
+      if (live.length === 0) first.throwIfAborted();
+      // Results are matched by position, so sorting the list in place would give them to the wrong tasks.
+      return handler(Object.freeze(live.map(({ args, attempt }) => ({ args, job: attempt.job }))) as never, context as never);
+    };
+    const results = (await this.#wrap(first.job, start)) ?? live.map(() => undefined);
+    if (!Array.isArray(results) || results.length !== live.length) {
       throw new TypeError("a batch handler must return nothing, or an array with one result or error for each task");
     }
-    return (await Promise.allSettled(results)).map((each, index) =>
-      each.status === "rejected" ? { error: each.reason } : returnedOf(each.value, items[index]?.attempt.task.keepResult),
-    );
+    const settled = new Map((await Promise.allSettled(results)).map((each, index) => [live[index], each]));
+    return items.map((item) => {
+      const each = settled.get(item) ?? { status: "rejected", reason: new Error("the attempt ended before its handler started") };
+      return each.status === "rejected" ? { error: each.reason } : returnedOf(each.value, item.attempt.task.keepResult);
+    });
   }
 
   #wrap(job: Job, handler: () => unknown): unknown {

@@ -57,7 +57,7 @@ export class Slots {
   /** Prefetched tasks with deadlines up to this one are overdue, or would overtake an overdue task. */
   #missedUpTo = 0;
 
-  constructor(context: WorkerContext, { concurrency, maxAbandoned }: Setup) {
+  constructor(context: WorkerContext, { concurrency, maxAbandoned = 1000 }: Setup) {
     const rules = context.handlers.batchRules();
     this.#context = context;
     this.#concurrency = concurrency;

@@ -82,6 +82,11 @@ export class ThrownErrors {
     this.#unreported.set(caught.name, caught);
   }
 
+  /** Lets the attempt's failure name the step, without counting towards the step's failures. */
+  addUncounted(error: unknown, name: string): void {
+    this.#names.set(error, name);
+  }
+
   addSaved(error: Error, { name, isHandled, failure }: wire.Step): Error {
     if (failure && !failure.hasPolicy) {
       this.hasUsedAllAttempts = true;

@@ -307,13 +307,15 @@ export class Steps {
     if (journal.halt && error === journal.halt) throw error;
     const failed = { name, ...failureOf(error, journal.values.get(name)) };
     const isUncounted = error instanceof RetryAfter && !error.counts;
+    if (error instanceof RetryAfter && !this.running) journal.errors.addUncounted(error, name);
     // The wait for the retry then receives the task's cancellation under this name.
     const policy = error instanceof Canceled && handlesCancel && !this.running ? retryOf({}) : retry;
     if (policy) {
       if (error instanceof RetryAfter && (isUncounted || error.pause.length > 0)) throw journal.stop(error);
       return void (await this.#save({ ...failed, retry: retryAfter(error, policy) }));
     }
-    if (!this.running && !isUncounted)
+    // After a strict cancellation, a replay would run a step again whose end was not reported.
+    if (!this.running && (!isUncounted || journal.context.isStrict))
       journal.errors.addUnsaved(error, { ...failed, fallbackMaxAttempts }, this.#needsOriginalError(name));
     journal.freeRoom(name);
     this.#allowRetry(name);

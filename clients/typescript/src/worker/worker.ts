@@ -118,11 +118,11 @@ export class Worker {
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > 1000) {
       throw new RangeError(`concurrency: must be an integer from 1 to 1,000, got ${describe(concurrency)}`);
     }
-    const { prefetch = 0, maxAbandoned = 1000 } = options;
+    const { prefetch = 0, maxAbandoned } = options;
     if (prefetch !== "auto" && (!Number.isInteger(prefetch) || prefetch < 0 || prefetch > MAX_HELD)) {
       throw new RangeError(`prefetch: must be an integer from 0 to 10,000 or "auto", got ${describe(prefetch)}`);
     }
-    if (!Number.isInteger(maxAbandoned) || maxAbandoned < 0) {
+    if (maxAbandoned !== undefined && (!Number.isInteger(maxAbandoned) || maxAbandoned < 0)) {
       throw new RangeError(`maxAbandoned: must be a non-negative integer, got ${describe(maxAbandoned)}`);
     }
     const [leaseS, graceMs] = [seconds("lease", lease), Math.min(milliseconds("grace", grace), MAX_TIMER_MS)];
@@ -198,7 +198,8 @@ export class Worker {
 
   /**
    * Reports whether the worker is running and able to run tasks. It fails if the event loop has been blocked for 30
-   * seconds, or if abandoned handlers occupy all slots, but not during a server outage or a graceful shutdown.
+   * seconds, or if it has as many abandoned handlers as slots, beyond an explicit `maxAbandoned`. It doesn't fail during a
+   * server outage or a graceful shutdown.
    */
   health(): Health {
     const problem = this.#thread ? this.#thread.problem : NOT_RUNNING;
