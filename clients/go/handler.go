@@ -86,12 +86,17 @@ func (w *Worker) callHandler(ctx context.Context, known *handler, jobs []*Job) e
 			job.setContext(ctx)
 		}
 	}
+	attempt := ctx
 	call := func(ctx context.Context) error {
+		live := withoutEnded(attempt, jobs)
+		if len(live) == 0 {
+			return jobs[0].itemErr
+		}
 		setContexts(ctx)
 		if known.settings.cancelRule != steps.Unhandled {
 			jobs[0].journal.SetRoot()
 		}
-		return known.call(ctx, jobs)
+		return known.call(ctx, live)
 	}
 	for _, around := range slices.Backward(w.around) {
 		next := call
@@ -105,6 +110,21 @@ func (w *Worker) callHandler(ctx context.Context, known *handler, jobs []*Job) e
 	ctx = context.WithValue(ctx, jobKey{}, current)
 	setContexts(ctx)
 	return call(ctx)
+}
+
+// withoutEnded returns the jobs whose attempts have not ended while middleware waited. The others get the cause as their error.
+func withoutEnded(attempt context.Context, jobs []*Job) []*Job {
+	return slices.DeleteFunc(slices.Clone(jobs), func(job *Job) bool {
+		switch {
+		case attempt.Err() != nil:
+			job.itemErr = context.Cause(attempt)
+		case job.held != nil && job.held.Context.Err() != nil:
+			job.itemErr = ErrLeaseLost
+		default:
+			return false
+		}
+		return true
+	})
 }
 
 // panicked describes a panic or a Goexit. It must be called from the deferred function that recovered.

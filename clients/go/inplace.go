@@ -141,6 +141,11 @@ func (t recordedTask) isLive() bool {
 	return t.running != nil && t.running.Err() == nil && !t.IsArchived && t.Task.CurrentState != StateDead
 }
 
+// holdsKey reports whether a submit may merge into the task.
+func (t recordedTask) holdsKey() bool {
+	return t.isLive() && !t.values.IsCanceling()
+}
+
 // record also gives the request a uuid.
 func (p *inPlace) record(added *recordedTask, request *wire.Submit) (isNew bool) {
 	p.mu.Lock()

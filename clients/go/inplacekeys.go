@@ -24,7 +24,7 @@ func (p *inPlace) duplicateOf(request *wire.Submit, batch []*wire.Task) *wire.Ta
 		return nil
 	}
 	holder := users.holder
-	if !holder.isLive() && !slices.ContainsFunc(batch, func(task *wire.Task) bool { return task.UUID == holder.Task.UUID }) {
+	if !holder.holdsKey() && !slices.ContainsFunc(batch, func(task *wire.Task) bool { return task.UUID == holder.Task.UUID }) {
 		return nil
 	}
 	if request.UniqueMode != "" {
@@ -49,7 +49,7 @@ func (p *inPlace) recordKey(request *wire.Submit, added *recordedTask) {
 		p.byKey[keyOf(request)] = &keyUsers{added, request.Metadata}
 		return
 	}
-	isHeld := users.holder.isLive()
+	isHeld := users.holder.holdsKey()
 	if !p.warnIfColliding(request, users.last) && (p.worker == nil || isHeld && request.UniqueMode == "") {
 		p.warn(request.Metadata[functionKey] + ": a live task has the same unique key, so a server would keep only one of the two")
 	}
@@ -81,7 +81,7 @@ func (p *inPlace) CheckChild(name string, child *wire.Submit) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	users := p.byKey[keyOf(child)]
-	if users == nil || child.UniqueMode != "" || !users.holder.isLive() || !collide(child.Metadata, users.holder.Task.Metadata) {
+	if users == nil || child.UniqueMode != "" || !users.holder.holdsKey() || !collide(child.Metadata, users.holder.Task.Metadata) {
 		return nil
 	}
 	return wire.Errorf(wire.InvalidArgument, "the child %q has the unique key of a task of the function %q, whose result it would get; %s",

@@ -230,6 +230,9 @@ func (j *Job) outcome(err error) outcome {
 	if j.journal.HasRaisedCancel.Load() && isOnlyCanceled(err) {
 		// The server archives the task as canceled.
 		err = nil
+	} else if err == ErrCanceled && !j.journal.Store.IsCanceling() {
+		j.client.warnOnce(j.Task.Function + " returned ErrCanceled, but its task was not canceled, so the attempt fails; " +
+			"to end the task, return nil or wrap the error in Dead")
 	}
 	if err != nil {
 		// An interrupted handler may have been about to continue.

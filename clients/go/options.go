@@ -1,7 +1,6 @@
 package corndogs
 
 import (
-	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -72,12 +71,12 @@ func (s *settings) fallbacks() (backoff wire.Backoff, maxAttempts wire.Int) {
 	return backoff, maxAttempts
 }
 
-// completeBackoff adds the default cap and jitter to a step's policy that has neither a cap nor attempts. For a submit,
+// completeBackoff adds the default cap to a step's policy that has neither a cap nor attempts. For a submit,
 // the server does that, because the queue may set the attempts.
 func (s *settings) completeBackoff() *wire.Backoff {
 	backoff := *s.request.RetryBackoff
 	if s.request.QueueMaxAttempts && backoff.Cap == 0 {
-		backoff.Cap, backoff.JitterPercent = max(backoff.Initial, defaultCapSeconds), cmp.Or(backoff.JitterPercent, defaultJitterPercent)
+		backoff.Cap = max(backoff.Initial, defaultCapSeconds)
 	}
 	return &backoff
 }
@@ -130,7 +129,7 @@ type Backoff struct {
 	// Initial is the first delay.
 	Initial time.Duration
 	// Cap is the maximum delay. If it is 0 and neither [MaxAttempts] nor the queue sets the attempts, the cap is one hour
-	// or Initial, whichever is longer, and a Jitter of 0 means 0.2. Otherwise, 0 means one year.
+	// or Initial, whichever is longer. Otherwise, 0 means one year.
 	Cap time.Duration
 	// Factor is the multiplier applied to each successive delay, from 1 to 100; 0 means 2.
 	Factor float64

@@ -12,7 +12,7 @@ import (
 func TestStepBackoffWithoutCapOrAttemptsGetsTheDefaultCap(t *testing.T) {
 	job := &Job{journal: steps.New(&memory.Task{}, &wire.Task{})}
 	for want, options := range map[wire.Backoff][]Option{
-		{Initial: 10, Cap: 3600, JitterPercent: 20}:   {Backoff{Initial: 10 * time.Second}},
+		{Initial: 10, Cap: 3600}:                      {Backoff{Initial: 10 * time.Second}},
 		{Initial: 7200, Cap: 7200, JitterPercent: 50}: {Backoff{Initial: 2 * time.Hour, Jitter: 0.5}},
 		{Initial: 10, Cap: 60}:                        {Backoff{Initial: 10 * time.Second, Cap: time.Minute}},
 		{Initial: 10}:                                 {Backoff{Initial: 10 * time.Second}, MaxAttempts(25)},

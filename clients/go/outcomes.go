@@ -115,7 +115,9 @@ func (r *workerRun) fail(job *Job, ended outcome) {
 	}
 
 	if task := r.end(job, operation); task.CurrentState == StateDead && r.onDead != nil {
+		r.inDeadHook.Store(job, nil)
 		defer func() {
+			r.inDeadHook.Delete(job)
 			if value := recover(); value != nil {
 				job.Logger().Error("the OnDead hook panicked", "panic", value, "stack", string(debug.Stack()))
 			}

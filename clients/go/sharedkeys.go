@@ -24,7 +24,7 @@ func (s *settings) labelSharedKey() {
 	switch {
 	case s.request.UniqueKey == "", s.request.Metadata[sharedKeyLabel] != "":
 	case s.sharesKey:
-		s.request.Metadata[sharedKeyLabel] = allFunctions
+		s.request.Metadata[sharedKeyLabel] = strings.Join(append([]string{allFunctions}, s.aliases...), ",")
 	case len(s.aliases) > 0:
 		s.request.Metadata[sharedKeyLabel] = strings.Join(s.aliases, ",")
 	}
@@ -81,7 +81,7 @@ func (c *collisions) find(function, uuid string) error {
 }
 
 func (c *Client) warnIfOwnKey(ctx context.Context, request *wire.Submit, returned *wire.Task) {
-	if request.UniqueKey == "" || request.Metadata[sharedKeyLabel] == allFunctions {
+	if request.UniqueKey == "" || sharesKeyWith(request.Metadata, allFunctions) {
 		return
 	}
 	if own := JobFrom(ctx).Task; own.UUID == returned.UUID {

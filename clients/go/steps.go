@@ -233,7 +233,13 @@ func (j *Job) callStepWithin(ctx context.Context, name string, timeout time.Dura
 // callStep calls a step's function, and reports whether that may have returned before its work was done.
 func (j *Job) callStep(ctx context.Context, name string, work func(context.Context) error) (isInterrupted bool, err error) {
 	own := &contexts.Watched{Context: context.WithValue(ctx, stepKey{}, j.Task.UUID+"/"+name), Handler: j.watched}
-	err = j.worker.aroundStep(own, name, work)
+	err = j.worker.aroundStep(own, name, func(ctx context.Context) error {
+		// Middleware may have waited.
+		if j.watched.Err() != nil {
+			return context.Cause(j.watched)
+		}
+		return work(ctx)
+	})
 	if halt := j.journal.Halted(); halt != nil && errors.Is(err, halt) {
 		return true, err
 	}

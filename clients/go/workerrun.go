@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,6 +31,8 @@ type workerRun struct {
 	// The shutdown phases, in order: no handler starts; handlers are canceled; they are abandoned; nothing more is
 	// sent.
 	stopping, graceOver, abandoned, over phase
+	// The jobs whose OnDead hooks are running.
+	inDeadHook sync.Map
 }
 
 // phase is a context that is done once the phase has begun.
@@ -82,7 +85,12 @@ func (r *workerRun) shutDown() {
 	<-drained
 	r.waitForTasks(time.After(releaseFor), nil)
 	r.link.FlushReports()
-	if tasks, _ := r.link.Holds(); tasks > 0 {
+	tasks, _ = r.link.Holds()
+	for job := range r.inDeadHook.Range {
+		job.(*Job).Logger().Warn("the worker stops before the task's OnDead hook has finished")
+		tasks--
+	}
+	if tasks > 0 {
 		r.client.log().Warn("cannot report the outcome of some tasks to the server; they will be delivered again", "tasks", tasks)
 	}
 }

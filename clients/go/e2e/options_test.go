@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -199,4 +200,54 @@ func TestLargeGatherWarnsUnlessItsAtomicityIsChosen(t *testing.T) {
 	equal(t, log.count("level=WARN"), 0)
 	must(client.Gather(ctx, join, parts...))(t)
 	equal(t, log.count("not atomic"), 1)
+}
+
+func TestDefinitionThatSharesItsKeyWithAllStillListsItsAliases(t *testing.T) {
+	renamed := corndogs.NewTask[number]("mail", corndogs.Aliases("send"), corndogs.SharesKey())
+	task := must(renamed.Submit(begin(t), corndogs.OpenInPlace(nil), number{}, orderKey))(t)
+	equal(t, task.Metadata["corndogs.shared_key"], "*,send")
+}
+
+func TestSubmitInPlaceDoesNotMergeIntoCanceledTask(t *testing.T) {
+	publish, runs := corndogs.NewTask[number]("publish", corndogs.HandlesCancelStrictly(), orderKey), 0
+	client := corndogstest.InPlace(t, func(worker *corndogs.Worker) {
+		publish.Handle(worker, func(ctx context.Context, _ number) error {
+			runs++
+			err := corndogs.Sleep(ctx, "review", 2*time.Hour)
+			if errors.Is(err, corndogs.ErrCanceled) {
+				_, err = publish.Submit(ctx, corndogs.JobFrom(ctx).Client(), number{2})
+			}
+			return err
+		})
+	})
+	must(publish.Submit(begin(t), client, number{1}, corndogs.InPlaceCancelAt(time.Hour)))(t)
+	equal(t, runs, 2)
+}
+
+func TestErrCanceledWithoutCancellationWarns(t *testing.T) {
+	log := defaultLog(t)
+	client := corndogstest.InPlace(t, func(worker *corndogs.Worker) {
+		note.Handle(worker, func(context.Context, number) error { return corndogs.ErrCanceled })
+	})
+	is(t, errorOf(note.Submit(begin(t), client, number{})), corndogs.ErrCanceled)
+	equal(t, log.count("wrap the error in Dead"), 1)
+}
+
+func TestStepDoesNotStartAfterItsAttemptHasEndedInAroundStep(t *testing.T) {
+	ctx, client := begin(t), open(t, corndogs.Config{Logger: (&logged{}).logger()}, corndogstest.Start(t))
+	waiting, hasRun := make(chan bool, 1), make(chan bool, 1)
+	workOnNotes(t, client, func(ctx context.Context, _ number) error {
+		ran := false
+		_, err := corndogs.Step(ctx, "mail", func(context.Context) (bool, error) { ran = true; return true, nil })
+		hasRun <- ran
+		return err
+	}, corndogs.AroundStep(func(ctx context.Context, _ string, next func(context.Context) error) error {
+		waiting <- true
+		<-ctx.Done()
+		return next(ctx)
+	}))
+	task := must(note.Submit(ctx, client, number{}))(t)
+	receive(t, waiting)
+	equal(t, client.Cancel(ctx, task.UUID), nil)
+	equal(t, receive(t, hasRun), false)
 }

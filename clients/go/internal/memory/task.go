@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
@@ -37,7 +38,9 @@ type Task struct {
 	// Why a child was rejected, which makes the task dead.
 	rejection error
 
-	isRunning, handlesCancel, isCanceling, wasTold, isCompensating bool
+	isRunning, handlesCancel, wasTold, isCompensating bool
+	// The host reads it while the world is locked.
+	isCanceling atomic.Bool
 }
 
 // Parent returns the request of the task that waits for this one, or nil.
@@ -73,8 +76,7 @@ func (t *Task) lock() (unlock func()) {
 
 // IsCanceling implements steps.Store.
 func (t *Task) IsCanceling() bool {
-	defer t.lock()()
-	return t.isCanceling
+	return t.isCanceling.Load()
 }
 
 // IsCanceled reports whether the task ends as canceled if its handler completes it.
@@ -208,11 +210,11 @@ func (t *Task) catch(all []wire.Caught) {
 
 func (t *Task) deliversCancel(onCancel string) bool {
 	isDue := onCancel == wire.Always || onCancel == wire.Raise && !t.wasTold
-	return t.isCanceling && (onCancel == wire.Strict || isDue && !t.isCompensating)
+	return t.isCanceling.Load() && (onCancel == wire.Strict || isDue && !t.isCompensating)
 }
 
 func (t *Task) postponesCancel(onCancel string) bool {
-	return t.isCanceling && t.isCompensating && !t.wasTold && (onCancel == wire.Always || onCancel == wire.Raise)
+	return t.isCanceling.Load() && t.isCompensating && !t.wasTold && (onCancel == wire.Always || onCancel == wire.Raise)
 }
 
 func (t *Task) deliverCancel(name string) {

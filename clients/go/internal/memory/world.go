@@ -169,11 +169,11 @@ func (t *Task) accept(input wire.Step) {
 }
 
 func (t *Task) cancel() {
-	if t.ending.State != "" || t.isCanceling {
+	if t.ending.State != "" || t.isCanceling.Load() {
 		return
 	}
 	t.world.changes++
-	if t.isCanceling = true; !t.handlesCancel {
+	if t.isCanceling.Store(true); !t.handlesCancel {
 		t.world.Host.Archive(t)
 		t.end(Ending{State: canceled})
 	}
@@ -187,7 +187,7 @@ func (t *Task) end(ending Ending) {
 		}
 	}
 	next, result := ending.Complete.NextTask, string(ending.Complete.Result)
-	if next != nil && t.isCanceling && t.hasKeyOf(next) && !t.hasFunctionOf(next) {
+	if next != nil && t.isCanceling.Load() && t.hasKeyOf(next) && !t.hasFunctionOf(next) {
 		next = nil
 	}
 	if t.parent != nil && (next == nil || result != "" && result != "null") {
@@ -227,7 +227,8 @@ func (t *Task) handOver(request *wire.Submit) {
 			}
 		}
 		next.inputs, next.inbox, next.number = slices.Clone(t.inputs), t.inbox, t.number
-		next.handlesCancel, next.isCanceling = t.handlesCancel && t.hasFunctionOf(request), t.isCanceling
+		next.handlesCancel = t.handlesCancel && t.hasFunctionOf(request)
+		next.isCanceling.Store(t.isCanceling.Load())
 	}
 	t.world.add(next)
 }

@@ -124,7 +124,10 @@ func (s step) received(value int64, err error) (any, error) {
 func (s step) effect(ctx context.Context) (any, error) {
 	var options []corndogs.Option
 	if s.MaxAttempts > 0 {
-		options = append(options, corndogs.MaxAttempts(s.MaxAttempts), corndogs.Backoff{Initial: cmp.Or(s.Backoff, 1).span()})
+		options = append(options, corndogs.MaxAttempts(s.MaxAttempts))
+	}
+	if s.MaxAttempts > 0 || s.Backoff > 0 {
+		options = append(options, corndogs.Backoff{Initial: cmp.Or(s.Backoff, 1).span()})
 	}
 	if s.Timeout > 0 {
 		options = append(options, corndogs.TimeLimit(s.Timeout.span()))
@@ -135,6 +138,9 @@ func (s step) effect(ctx context.Context) (any, error) {
 			interrupted = ctx.Done()
 		}
 		value, err := prompt(ctx, object{"tag": s.Tag, "key": corndogs.StepKey(ctx)}, interrupted)
+		if err != nil && s.Throttles {
+			return 0, corndogs.NotTried(600*time.Second, err)
+		}
 		for s.UntilCancel && !corndogs.CancelRequested(ctx) {
 			time.Sleep(20 * time.Millisecond)
 		}

@@ -83,6 +83,7 @@ type step struct {
 	MaxAttempts int               `json:"max_attempts,omitempty"`
 	Backoff     seconds           `json:"backoff_s,omitempty"`
 	Cooperative bool              `json:"cooperative,omitempty"`
+	Throttles   bool              `json:"throttles,omitempty"`
 	UntilCancel bool              `json:"until_cancel,omitempty"`
 	Rethrow     bool              `json:"rethrow,omitempty"`
 	IfLast      bool              `json:"if_last,omitempty"`
@@ -176,6 +177,21 @@ func wait(ctx context.Context, stays bool) error {
 	}
 	<-gone
 	return nil
+}
+
+var hooks = map[string]corndogs.WorkerOption{
+	"around": corndogs.Around(func(ctx context.Context, next func(context.Context) error) error {
+		task := corndogs.JobFrom(ctx).Task.UUID
+		say(object{"event": "around", "task": task})
+		defer say(object{"event": "left", "task": task})
+		_ = wait(ctx, true)
+		return next(ctx)
+	}),
+	"on_dead": corndogs.OnDead(func(_ context.Context, task corndogs.TaskInfo, _ error) {
+		say(object{"event": "on_dead", "task": task.UUID})
+		<-gone
+		say(object{"event": "left", "task": task.UUID})
+	}),
 }
 
 // writeLedger is the step work.

@@ -32,6 +32,7 @@ type request struct {
 	Prefetch    any
 	Submits     []request
 	Functions   []string
+	Hooks       []string
 	ExpiresIn   seconds        `json:"expires_in_s"`
 	Backoff     seconds        `json:"backoff_s"`
 	Timeout     seconds        `json:"timeout_s"`
@@ -314,6 +315,9 @@ func work(client *corndogs.Client, asked request) {
 	}
 	if asked.MaxAbandoned != nil {
 		corndogs.MaxAbandoned(*asked.MaxAbandoned)(worker)
+	}
+	for _, name := range asked.Hooks {
+		hooks[name](worker)
 	}
 	if asked.BatchSize > 0 {
 		asked.Functions = []string{"bulk"}
