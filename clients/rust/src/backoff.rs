@@ -8,8 +8,8 @@ use crate::proto;
 /// Exponential backoff for attempts that fail or time out. The delay starts at `initial` and grows with each attempt,
 /// and the server enforces it. The default starts at one second and doubles each time, up to one hour.
 ///
-/// If neither the submit nor its queue sets `max_attempts`, a backoff without a cap gets the default jitter of 20%, and a
-/// cap of one hour or `initial`, whichever is longer. That requires cluster version 8.
+/// If neither the submit nor its queue sets `max_attempts`, a backoff without a cap gets a cap of one hour or `initial`,
+/// whichever is longer. That requires cluster version 8.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use = "pass it to `Submit::retry_backoff`"]
 pub struct RetryBackoff {

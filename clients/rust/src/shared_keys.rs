@@ -21,12 +21,21 @@ pub fn function(labels: &Labels) -> Option<&str> {
         .filter(|name| !name.is_empty())
 }
 
+fn lists(labels: &Labels, entry: &str) -> bool {
+    let names = labels.get(SHARED_KEY);
+    names.is_some_and(|names| names.split(',').any(|name| name == entry))
+}
+
+/// Whether a submit's function can take over a task's payload: it is the same, or one lists the other by name.
+pub fn is_same_function(submit: &Labels, task: &Labels) -> bool {
+    function(submit).is_none_or(|new| {
+        function(task).is_some_and(|old| old == new || lists(submit, old) || lists(task, new))
+    })
+}
+
 /// Returns the functions of two tasks if they differ, and neither shares its key with the other.
 pub fn collision<'a>(one: &'a Labels, other: &'a Labels) -> Option<(&'a str, &'a str)> {
-    let shares = |labels: &Labels, function| {
-        let names = labels.get(SHARED_KEY);
-        names.is_some_and(|names| names.split(',').any(|name| name == "*" || name == function))
-    };
+    let shares = |labels, function| lists(labels, "*") || lists(labels, function);
     let (first, second) = function(one).zip(function(other))?;
     (first != second && !shares(one, second) && !shares(other, first)).then_some((first, second))
 }
@@ -42,8 +51,7 @@ impl KeyedLabels {
     /// Marks the task that the submit has returned, if its result would be that of another function.
     pub fn check(&self, mut task: Task) -> Task {
         let Some(labels) = &self.0 else { return task };
-        let is_shared = labels.get(SHARED_KEY).is_some_and(|names| names == "*");
-        if task_context::is_current(task.uuid) && !is_shared {
+        if task_context::is_current(task.uuid) && !lists(labels, "*") {
             warn_once(&format!(
                 "{} submitted {} with its own task's unique key, so no task was created; return it as Outcome::Next instead, or give it another key",
                 function(&task.metadata).unwrap_or("a handler"),

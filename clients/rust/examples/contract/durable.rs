@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use corndogs_client::{Awaited, Error, Job, RetryBackoff, Submit};
+use corndogs_client::{Awaited, Error, Failure, Job, RetryBackoff, Submit};
 use futures::future::{BoxFuture, try_join_all};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -40,6 +40,7 @@ struct Fields {
     swallow: bool,
     cooperative: bool,
     until_cancel: bool,
+    throttles: bool,
     rethrow: bool,
     if_last: bool,
     settles: bool,
@@ -176,15 +177,24 @@ impl Fields {
             while self.until_cancel && !job.cancel_requested() {
                 sleep(Duration::from_millis(20)).await;
             }
-            response
+            response.map_err(|message| self.error(message))
         };
         let backoff = RetryBackoff::starting_at(seconds(self.backoff_s.unwrap_or(1.0)));
-        let retrying = self.max_attempts.map(|most| job.retrying(most, backoff));
+        let attempts = self.max_attempts.or(self.backoff_s.map(|_| 25));
+        let retrying = attempts.map(|most| job.retrying(most, backoff));
         let mut job = retrying.unwrap_or_else(|| job.clone());
         if let Some(timeout_s) = self.timeout_s {
             job = job.step_timeout(seconds(timeout_s));
         }
         job.step(&self.name, work).await
+    }
+
+    fn error(&self, message: String) -> Box<dyn std::error::Error + Send + Sync> {
+        if !self.throttles {
+            return message.into();
+        }
+        let failure = Failure::because(message).not_tried();
+        failure.retry_after(seconds(600.0)).into()
     }
 
     async fn together(&self, job: &Job) -> Result<Value, Error> {

@@ -29,6 +29,8 @@ fn children(case: &str) -> Vec<Submit> {
         "replace" => vec![a(1), a(2).replace()],
         "debounce" => vec![a(1).delay(DAY), a(2).delay(second).debounce()],
         "replace-other" => vec![a(1), b(2).replace()],
+        "replace-alias" => vec![a(1), b(2).metadata("corndogs.shared_key", "a").replace()],
+        "replace-renamed" => vec![b(1).metadata("corndogs.shared_key", "*,a"), a(2).replace()],
         "priority" => vec![
             a(1).priority(0)
                 .cost("tokens", 7)
@@ -75,13 +77,15 @@ async fn parent_or_child(job: Job) -> Result<Outcome, Error> {
 
 #[tokio::test]
 async fn children_have_the_same_results_in_the_test_mode_as_with_a_server() {
-    const CASES: [&str; 8] = [
+    const CASES: [&str; 10] = [
         "keep",
         "shared",
         "collision",
         "replace",
         "debounce",
         "replace-other",
+        "replace-alias",
+        "replace-renamed",
         "priority",
         "ancestor",
     ];
@@ -111,6 +115,31 @@ async fn children_have_the_same_results_in_the_test_mode_as_with_a_server() {
     };
     let worker = Worker::new(client.clone(), "parents").queues(CASES);
     worker.run_until(compare, parent_or_child).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_child_in_the_test_mode_waits_behind_a_canceled_task() {
+    let handler = async |job: Job| {
+        let (name, version) = (job.task().queue.as_str(), job.json::<i64>()?);
+        if name == "documents" {
+            job.handle_cancel_strictly();
+            if job.sleep("review", 2 * DAY).await.is_err() {
+                job.uncancelable().sleep("discard", 2 * DAY).await?;
+            }
+            return Ok::<_, Error>(Outcome::Result(version.to_string().into()));
+        }
+        job.start("old", keyed("documents", "a", 1)).await?;
+        job.sleep("day", DAY).await?;
+        let restart = async {
+            job.sleep("hour", DAY / 24).await?;
+            job.call::<i64>("new", keyed("documents", "a", 2)).await
+        };
+        let (_, version) = tokio::try_join!(job.cancel_child("old"), restart)?;
+        assert_eq!(version, 2);
+        Ok(Outcome::Done)
+    };
+    let run = TestRun::of(Submit::json("parents", &0));
+    run.run_with_children(handler).await.unwrap();
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use super::task::{MemoryTask, OpenWait};
 use super::world::World;
 use crate::logging::warnings::warn_once;
 use crate::proto::{self, SubmitTaskRequest, UniqueMode, Wait};
-use crate::shared_keys::{ADVICE, FUNCTION, Labels, SHARED_KEY, collision, function};
+use crate::shared_keys::{ADVICE, FUNCTION, Labels, SHARED_KEY, collision, is_same_function};
 
 /// The labels of the last task with each queue and key. All runs share them, because one run has only one root.
 fn key_users() -> MutexGuard<'static, BTreeMap<(String, String), Labels>> {
@@ -106,7 +106,7 @@ impl World {
             );
         }
         let (_, other) = collision(&child.metadata, &self.tasks[holder].task.metadata)?;
-        (child.unique_mode() == UniqueMode::Keep).then(|| {
+        (child.unique_mode() == UniqueMode::Keep && !self.tasks[holder].is_canceling).then(|| {
             format!("has the unique key of a task of the function {other:?}, whose result it would get; {ADVICE}")
         })
     }
@@ -118,12 +118,10 @@ impl World {
         (new.parent, new.follows) = (Some(parent), holder);
         if let Some(id) = holder {
             let old = &mut self.tasks[id];
-            if mode == UniqueMode::Keep || old.task.uuid == new.task.uuid {
+            if (mode == UniqueMode::Keep && !old.is_canceling) || old.task.uuid == new.task.uuid {
                 return id;
             }
-            let is_same = function(&new.task.metadata)
-                .is_none_or(|name| function(&old.task.metadata) == Some(name));
-            if old.task.attempt == 0 && is_same {
+            if old.task.attempt == 0 && is_same_function(&new.task.metadata, &old.task.metadata) {
                 old.task.payload = new.task.payload;
                 if mode == UniqueMode::Debounce {
                     old.starts_at = new.starts_at;

@@ -199,6 +199,9 @@ impl HeldTask {
             return TaskEnd::Lost;
         }
         if self.session.stopping.is_cancelled() {
+            if !self.is_withdrawn() {
+                tracing::info!(uuid = %self.task.uuid, "releasing an unfinished task, because the worker is shutting down");
+            }
             // A pending claim of this worker would otherwise take the task again.
             self.session.drained.cancelled().await;
         }
