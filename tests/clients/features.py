@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from sidekiq import HAS_RUBY
 
-FEATURES = {"library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
+FEATURES = {"hooks", "library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
 CAPABILITIES = {
     "reasons",
     "release",
@@ -17,14 +17,16 @@ CAPABILITIES = {
     "step_order",
     "abandoned_handlers",
     "strict_cancel",
+    "canceled_keys",
 }
 """What a row may need of the server. Servers before 0.3.0 announce none of them."""
 
 IS_RELEASED_SERVER = os.environ.get("CORNDOGS_TEST_SERVER") == "released"
 MISSING_CAPABILITIES = CAPABILITIES if IS_RELEASED_SERVER else set(os.environ.get("CORNDOGS_TEST_SERVER_LACKS", "").split())
-# The client libraries have all features.
+# The other client libraries have all features.
 _WORKER_FEATURES = {
-    "cli": FEATURES - {"library"},
+    "rust": FEATURES - {"hooks"},
+    "cli": FEATURES - {"hooks", "library"},
     "sidekiq": {"lifecycle", "polling", "weights"},
     "external": set(os.environ.get("CORNDOGS_TEST_FEATURES", "stream").split()),
 }

@@ -1,10 +1,12 @@
 """Rows about the strict rule of cancellation, and the warning that the released rules cause."""
 
-from features import needs
+from features import needs, server_rule
+from harness import Adapter, Trial, until
 from rows_step_recovery import effect, prompts, respond, saved
-from rows_steps import step, suspended_on, wait
+from rows_steps import signal, step, suspended_on, wait
 
 strict = needs("library", "strict_cancel")
+newest = needs("library", "canceled_keys")
 FUNCTIONS = ["act", "cancelable", "strict"]
 REFUND = {"do": "uncancelable", "steps": [step("refund")]}
 
@@ -87,3 +89,77 @@ def row_95_awaiting_a_compensating_child_outside_uncancelable_raises_the_cancell
     suspended_on(trial, uuid, "go")
     worker.do("cancel", uuid=uuid)
     trial.ends(uuid, "canceled")
+
+
+def has_only_compensated(trial: Trial, worker: Adapter, uuid: str, calls: int) -> None:
+    until(lambda: trial.state(uuid) == "canceled" or len(prompts(worker, uuid)) > calls, "the effect of the cancellation")
+    assert len(prompts(worker, uuid)) == calls
+    assert "refund" in saved(worker, uuid)
+
+
+@strict
+def row_99_a_throttled_step_is_not_retried_after_a_cancellation(trial: Trial) -> None:
+    worker = trial.worker(functions=FUNCTIONS)
+    for policy in ({}, {"max_attempts": 3}):
+        uuid = trial.submit(saga(effect("one", throttles=True, **policy)), function="strict")
+        respond(worker, uuid, "one", error="too many requests")
+        until(lambda uuid=uuid: trial.task(uuid)["task"].get("notBefore"), "the delay")
+        worker.do("cancel", uuid=uuid)
+        has_only_compensated(trial, worker, uuid, calls=1)
+
+
+@strict
+def row_99_a_throttled_step_whose_error_was_caught_is_not_retried_after_a_cancellation(trial: Trial) -> None:
+    worker = trial.worker(functions=FUNCTIONS)
+    uuid = trial.submit(saga(skipped_if_failed(effect("one", throttles=True)), wait("go")), function="strict", maxAttempts=5)
+    respond(worker, uuid, "one", error="too many requests")
+    suspended_on(trial, uuid, "go")
+    worker.do("cancel", uuid=uuid)
+    has_only_compensated(trial, worker, uuid, calls=1)
+
+
+@newest
+def row_99_steps_that_exceed_the_time_limit_are_not_retried_after_a_cancellation(trial: Trial) -> None:
+    worker = trial.worker(functions=FUNCTIONS, time_limit_s=3)
+    hung = [effect("one", cooperative=True), effect("two", cooperative=True, max_attempts=3)]
+    uuid = trial.submit(saga({"do": "together", "steps": hung, "settles": True}), function="strict", maxAttempts=5)
+    until(lambda: len(prompts(worker, uuid)) == 2, "both steps")
+    worker.do("cancel", uuid=uuid)
+    has_only_compensated(trial, worker, uuid, calls=2)
+
+
+@newest
+@server_rule()
+def row_100_a_submit_waits_behind_a_canceled_task(trial: Trial) -> None:
+    worker = trial.worker(functions=FUNCTIONS, concurrency=2)
+    undo = {"do": "uncancelable", "steps": [effect("undo"), wait("undone")]}
+    old = trial.submit(saga(wait("go"), then=[undo]), function="strict", uniqueKey="k")
+    suspended_on(trial, old, "go")
+    worker.do("cancel", uuid=old)
+    respond(worker, old, "undo")
+    new = trial.submit(step("new", 2), function="strict", uniqueKey="k")
+    assert new != old
+    respond(worker, old, "undo", value=1)
+    suspended_on(trial, old, "undone")
+    assert trial.submit(step("duplicate", 3), function="strict", uniqueKey="k") == new
+    assert not worker.of("begun", new)
+    signal(trial, old, "undone", 1)
+    trial.ends(old, "canceled")
+    assert trial.result(new) == 2
+
+
+@newest
+@server_rule()
+def row_100_a_submit_does_not_merge_into_a_canceled_task_that_waits_for_a_worker(trial: Trial) -> None:
+    worker = trial.worker(functions=FUNCTIONS)
+    for mode in ("KEEP", "REPLACE", "DEBOUNCE"):
+        old = trial.submit(saga(wait("go")), function="strict", uniqueKey=mode)
+        suspended_on(trial, old, "go")
+        trial.call("SetQueue", queue=trial.queue, paused=True)
+        worker.do("cancel", uuid=old)
+        new = trial.submit(step("new", 2), function="strict", uniqueKey=mode, uniqueMode=f"UNIQUE_MODE_{mode}")
+        assert new != old
+        trial.call("SetQueue", queue=trial.queue, paused=False)
+        trial.ends(old, "canceled")
+        assert [each["name"] for each in worker.of("step", old)] == ["refund"]
+        assert trial.result(new) == 2

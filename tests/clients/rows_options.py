@@ -1,10 +1,14 @@
 """Rows about options that two functions, or a function and its defaults, would otherwise silently spoil."""
 
+import base64
+import json
 import re
 
 import pytest
-from features import needs
-from harness import Refused, until
+from features import needs, server_rule
+from harness import Refused, Trial, until
+from rows_step_recovery import effect, respond
+from rows_tasks import S
 
 newest = needs("library", "strict_cancel")
 COLLISION = r"the functions \W*act\W* and \W*other\W* used the same unique key"
@@ -47,10 +51,40 @@ def row_96_a_worker_warns_about_the_keys_that_its_handlers_use(trial):
     until(lambda: "its own task's unique key" in worker.log(), "a warning about the handler's own key")
 
 
-@newest
-def row_97_a_first_retry_delay_keeps_the_default_cap_and_jitter(trial):
+@needs("library", "canceled_keys")
+@server_rule()
+def row_96_a_replacement_continues_the_waiting_task_of_an_alias(trial: Trial) -> None:
+    for mode in ("REPLACE", "DEBOUNCE"):
+        for label in ("old", "*,old"):
+            old, new = {"function": "old"}, {"function": "new", "metadata": {"corndogs.shared_key": label}}
+            for first, second in (old, new), (new, old):
+                key = {"uniqueKey": f"{mode}-{label}-{first['function']}", "uniqueMode": f"UNIQUE_MODE_{mode}"}
+                holder = trial.submit(arguments={"n": 1}, **first, **key)
+                assert trial.submit(arguments={"n": 2}, **second, **key) == holder
+                assert json.loads(base64.b64decode(trial.task(holder)["task"]["payload"])) == {"n": 2}
+
+
+@needs("library", "canceled_keys")
+def row_97_a_first_retry_delay_gets_the_default_cap_and_no_jitter(trial):
     adapter = trial.adapter()
     for initial_s, cap_s in (10, 3600), (7200, 7200):
         task = trial.task(submit(trial, adapter, backoff_s=initial_s))["task"]
         backoff = task["retryBackoff"]
-        assert (int(task["maxAttempts"]), int(backoff["cap"]), int(backoff["jitterPercent"])) == (25, cap_s, 20)
+        assert (int(task["maxAttempts"]), int(backoff["cap"]), backoff.get("jitterPercent")) == (25, cap_s, None)
+
+
+@needs("library", "canceled_keys")
+@server_rule()
+def row_97_a_queues_backoff_gets_no_jitter(trial: Trial) -> None:
+    trial.call("SetQueue", queue=trial.queue, defaultRetryBackoff={"initial": 60})
+    backoff = trial.task(submit(trial, trial.adapter()))["task"]["retryBackoff"]
+    assert (backoff["initial"], backoff.get("jitterPercent")) == ("60", None)
+
+
+@newest
+def row_97_a_steps_first_retry_delay_gets_no_jitter(trial: Trial) -> None:
+    worker = trial.worker()
+    uuid = trial.submit(effect("one", backoff_s=3000))
+    respond(worker, uuid, "one", error="declined")
+    [wait] = until(lambda: [each for each in trial.call("GetSteps", uuid=uuid).get("waits", []) if "deadline" in each], "a backoff")
+    assert int(wait["deadline"]) - int(wait["since"]) >= 3000 * S

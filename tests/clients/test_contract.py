@@ -8,6 +8,7 @@ import rows_calls
 import rows_cancellation
 import rows_faults
 import rows_handlers
+import rows_hooks
 import rows_limits
 import rows_lookups
 import rows_options
@@ -41,6 +42,7 @@ MODULES = [
     rows_step_order,
     rows_cancellation,
     rows_options,
+    rows_hooks,
 ]
 ROWS = [row for module in MODULES for name, row in vars(module).items() if name.startswith("row_")]
 # The quick tier has neither Go nor Node.js.
@@ -67,6 +69,9 @@ SLOW_ROWS = {
     rows_handlers.row_93_a_kill_during_a_shutdown_makes_no_suspects,
     rows_handlers.row_94_a_frozen_worker_does_not_start_a_task_whose_key_has_moved_on,
     rows_handlers.row_94_a_task_whose_delivery_outlasts_its_lease_does_not_start,
+    rows_hooks.row_101_a_hook_may_use_the_grace_period,
+    rows_hooks.row_101_a_shutdown_names_the_hook_that_it_cuts_short,
+    rows_hooks.row_101_a_shutdown_names_the_tasks_that_it_cuts_short,
     rows_limits.row_28_no_time_of_that_length_has_more,
     rows_rejections.row_68_a_running_worker_survives_any_status,
     rows_streams.row_03_a_silent_link_is_left,

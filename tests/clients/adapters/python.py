@@ -7,6 +7,8 @@ import queue
 import sys
 import threading
 import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
@@ -159,6 +161,22 @@ async def stay(_: dict[str, Any]) -> None:
             await asyncio.sleep(0.02)
         except asyncio.CancelledError:
             say(event="cancelled", task=current_job().task.uuid)
+
+
+@asynccontextmanager
+async def around() -> AsyncIterator[None]:
+    say(event="around", task=current_job().task.uuid)
+    try:
+        await stay({})
+        yield
+    finally:
+        say(event="left", task=current_job().task.uuid)
+
+
+def on_dead(task: Task, _: TaskFailed) -> None:
+    say(event="on_dead", task=task.uuid)
+    go.wait()
+    say(event="left", task=task.uuid)
 
 
 async def work(step: dict[str, Any], jobs: Any = None) -> None:
@@ -402,6 +420,8 @@ def main() -> None:
     if "batch_size" in wanted:
         app.functions.clear()
         app.batch(size=wanted["batch_size"], linger=timedelta(seconds=wanted["linger_s"]))(bulk)
+    for name in wanted.get("hooks", ()):
+        setattr(app, name, {"around": around, "on_dead": on_dead}[name])
     sys.modules["contract"] = sys.modules["__main__"]
     command = ["corndogs-worker", "contract:app", "-q", wanted["queue"]]
     sys.argv = [*command, "-c", str(wanted["concurrency"]), "--grace", str(wanted["grace_s"])]

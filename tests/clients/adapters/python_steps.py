@@ -21,6 +21,10 @@ class EffectError(Exception):
     """An error that the suite has asked for."""
 
 
+class Throttled(corndogs.Retry, EffectError):
+    """The same, of an effect with `throttles`."""
+
+
 def seconds(number: float | None) -> timedelta | None:
     return None if number is None else timedelta(seconds=number)
 
@@ -86,15 +90,18 @@ class DurableSteps:
                 if step.get("cooperative"):
                     return -1
                 raise
+            except EffectError as error:
+                raise Throttled(seconds(600), str(error), counts=False) if step.get("throttles") else error from None
             while step.get("until_cancel") and not job.cancel_requested:
                 await asyncio.sleep(0.02)
             return value
 
-        if "max_attempts" not in step:
+        if "max_attempts" not in step and "backoff_s" not in step:
             return await job.astep(step["name"], run)
         backoff = corndogs.RetryBackoff(seconds(step.get("backoff_s", 1)))
         timeout = {"timeout": seconds(step["timeout_s"])} if "timeout_s" in step else {}
-        return await job.retrying(max_attempts=step["max_attempts"], backoff=backoff, **timeout).astep(step["name"], run)
+        attempts = {"max_attempts": step["max_attempts"]} if "max_attempts" in step else {}
+        return await job.retrying(backoff=backoff, **attempts, **timeout).astep(step["name"], run)
 
     async def do_show(self, step: Step) -> Any:
         value = await self.run(step.get("steps"))

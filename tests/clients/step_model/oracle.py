@@ -139,8 +139,9 @@ class Task:
         self.world.outcome.after.setdefault(tag, self.past)
         self.past |= {tag}
         self.request_cancel_at(tag)
-        # An exception to the property: the time limit is a failure, so a canceled child is not retried after it.
-        if tag == self.world.time_limit_at and not self.handles_cancel:
+        # An exception to the property: the time limit is a failure, so a canceled child is not retried after it,
+        # and neither is its step under the strict rule.
+        if tag == self.world.time_limit_at and (self.is_strict or not self.handles_cancel):
             self.cancel_point(MAYBE)
 
     def request_cancel_at(self, boundary):
