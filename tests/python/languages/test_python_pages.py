@@ -207,6 +207,12 @@ def test_fastapi(project):
     """)
 
 
+def test_pools_and_transactions(project):
+    _, programs = project.write("flask-and-fastapi.md", "Connection pools and sessions")
+    assert len(programs) == 2
+    project.script("\n".join(programs))
+
+
 def test_django(project):
     text, _ = project.write("django-tasks.md", "Native client")
     (project.home / "shop" / "settings.py").write_text(
