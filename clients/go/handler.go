@@ -88,7 +88,10 @@ func (w *Worker) callHandler(ctx context.Context, known *handler, jobs []*Job) e
 	}
 	attempt := ctx
 	call := func(ctx context.Context) error {
-		live := withoutEnded(attempt, jobs)
+		live := jobs
+		if len(w.around) > 0 {
+			live = withoutEnded(attempt, jobs)
+		}
 		if len(live) == 0 {
 			return jobs[0].itemErr
 		}

@@ -128,7 +128,7 @@ async fn a_child_in_the_test_mode_waits_behind_a_canceled_task() {
             }
             return Ok::<_, Error>(Outcome::Result(version.to_string().into()));
         }
-        job.start("old", keyed("documents", "a", 1)).await?;
+        _ = job.start("old", keyed("documents", "a", 1)).await?;
         job.sleep("day", DAY).await?;
         let restart = async {
             job.sleep("hour", DAY / 24).await?;
