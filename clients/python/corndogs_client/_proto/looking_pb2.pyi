@@ -416,14 +416,23 @@ class RequeueTasksRequest(_message.Message):
     def __init__(self, target: _Optional[_Union[BulkTarget, _Mapping]] = ..., new_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., from_step: _Optional[str] = ...) -> None: ...
 
 class RequeueTasksResponse(_message.Message):
-    __slots__ = ("matched", "changed", "next_page_token")
+    __slots__ = ("matched", "changed", "next_page_token", "skipped")
+    class SkippedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     MATCHED_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_FIELD_NUMBER: _ClassVar[int]
     matched: int
     changed: int
     next_page_token: str
-    def __init__(self, matched: _Optional[int] = ..., changed: _Optional[int] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+    skipped: _containers.ScalarMap[str, int]
+    def __init__(self, matched: _Optional[int] = ..., changed: _Optional[int] = ..., next_page_token: _Optional[str] = ..., skipped: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class UpdateTasksRequest(_message.Message):
     __slots__ = ("target", "new_state", "auto_target_state", "priority", "timeout", "payload", "due_time", "new_queue")
