@@ -29,6 +29,7 @@ pub use tasks::take_over::{fence_key, fence_of};
 #[cfg(test)]
 mod tests;
 
+use self::limits::queue_limits::count_rejected;
 use self::maintenance::run_timers;
 use crate::now::Now;
 use crate::proto::durable::{Command, LogEntry, WriteRecords, command::Kind};
@@ -232,9 +233,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         true => limits::byte_limit::admit(view, step?),
         false => step?,
     };
-    changes.extend(limits::queue_limits::count_rejected(
-        view, &outcome, submitted,
-    ));
+    changes.extend(count_rejected(view, &outcome, submitted));
     cascade::record_all(store, changes)?;
     cascade::change_children(store, operations)?;
     write_notices(store, now, notices)?;

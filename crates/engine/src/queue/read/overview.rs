@@ -193,8 +193,7 @@ impl OverviewSnapshot {
         let is_meant =
             |name: &Name| (choice.search.is_empty() || name.contains(&choice.search)) && sees(name);
         let is_counted = |name: &Name| is_meant(name) && (is_single_queue || !is_reply_queue(name));
-        let live = queues.iter();
-        let live = live.map(|(name, counts)| {
+        let live = queues.iter().map(|(name, counts)| {
             let held_back = held_back.get(name).map_or(0, |(_, count)| count.live);
             let suspended = suspended.get(name).map_or(0, |(_, count)| count.live);
             (name, TaskCounts::of(counts, held_back, suspended))
