@@ -216,8 +216,9 @@ public final class Orders {
       // A retried claim returns its first response, whose lease may have ended since.
       heartbeat(task);
       handler.handle(this, task);
-    } catch (LeaseLost lost) {
-      throw lost;
+    } catch (LeaseLost | StatusRuntimeException error) {
+      // A call that failed may have taken effect.
+      throw error;
     } catch (Stopping stop) {
       release(task);
     } catch (Exception error) {

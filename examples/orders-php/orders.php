@@ -176,8 +176,9 @@ function process(array $task, callable $handler): void
         // A retried claim returns its first response, whose lease may have ended since.
         heartbeat($task);
         $handler($task);
-    } catch (LeaseLost $lost) {
-        throw $lost;
+    } catch (LeaseLost | CallFailed $error) {
+        // A call that failed may have taken effect.
+        throw $error;
     } catch (Stopping) {
         change($task, 'ReleaseTask', ['hasBegun' => true]);
     } catch (Throwable $error) {

@@ -114,14 +114,8 @@ impl RequeueTask {
 
         let response = self.client.mutate(request, TaskService::requeue_tasks);
         let response = response.await?;
-        if let Some(reason) = response.skipped.keys().next() {
-            return Err(CommandError::Failed(format!(
-                "the task was not requeued: {}\nhint: use `corndogs task update {uuid} --new-state STATE`",
-                escape_control(reason)
-            )));
-        }
         if response.changed == 0 {
-            return Err(explain_unchanged(client, uuid).await);
+            return Err(explain_unchanged(client, uuid, &response).await);
         }
         if starts_early && self.as_retry {
             print_note(
@@ -258,7 +252,17 @@ pub async fn requeue_delayed(
 }
 
 /// The server names the holder of the task's unique key only in the task's last error.
-async fn explain_unchanged(client: &ClientFlags, uuid: String) -> CommandError {
+async fn explain_unchanged(
+    client: &ClientFlags,
+    uuid: String,
+    response: &RequeueTasksResponse,
+) -> CommandError {
+    if let Some(reason) = response.skipped.keys().next() {
+        return CommandError::Failed(format!(
+            "the task was not requeued: {}\nhint: use `corndogs task update {uuid} --new-state STATE`",
+            escape_control(reason)
+        ));
+    }
     let request = GetTaskStateByIdRequest {
         uuid,
         ..GetTaskStateByIdRequest::default()

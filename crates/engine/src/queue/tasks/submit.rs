@@ -92,7 +92,7 @@ pub(crate) fn plan(
 pub(crate) fn plan_with_default_run(
     view: &impl View,
     now: Now,
-    submit: Submit,
+    mut submit: Submit,
     ending: Option<&Task>,
     default_run: Option<&Name>,
 ) -> Result<SubmitPlan, StoreError> {
@@ -100,7 +100,6 @@ pub(crate) fn plan_with_default_run(
         Ok(uuid) => uuid,
         Err(refusal) => return Ok(SubmitPlan::Refused(refusal)),
     };
-    let mut submit = submit;
     // Requests are compared with the server's defaults filled in: it doesn't matter which values the client left out.
     let is_default_timeout = std::mem::take(&mut submit.is_default_timeout);
     let times_out_waiting = std::mem::take(&mut submit.times_out_waiting);
@@ -108,20 +107,11 @@ pub(crate) fn plan_with_default_run(
     let checked = AuthorizedQueues::take(&mut submit);
     let queues_attempts = submit.queue_max_attempts.take();
     let queues_backoff = submit.queue_backoff.take();
-    let mut holder = unique_keys::find_holder(view, &submit, ending)?;
-    let taken = holder
-        .as_ref()
-        .and_then(|holder| unique_keys::take_key_from_dead(view, holder));
-    if taken.is_some() {
-        holder = None;
-    }
-    let is_continued =
-        |ending: &Task| handover::inherits_cancellation(ending, submit.metadata.get("function"));
-    let canceled =
-        ending.filter(|ending| unique_keys::is_canceled(view, ending) && is_continued(ending));
-    // A continuation must compensate before the task that waits behind the canceled one starts.
-    let follower =
-        holder.take_if(|holder| canceled.is_some_and(|it| unique_keys::waits_for(holder, it.uuid)));
+    let KeyUsers {
+        holder,
+        taken,
+        follower,
+    } = KeyUsers::find(view, &submit, ending)?;
     let mut request_digest = 0;
     if submit.client_uuid {
         // A retry may come from another span of the submitter's trace.
@@ -172,15 +162,42 @@ pub(crate) fn plan_with_default_run(
     if let Some(ahead) = ahead {
         let ahead = planned_row(&first, ahead);
         first.push(unique_keys::enqueue_behind(&mut task, ahead));
-    }
-    if let Some(follower) = follower {
+    } else if let Some(follower) = follower {
         let follower = planned_row(&first, follower);
         first.push(unique_keys::take_follower(&mut task, follower));
     }
-    Ok(SubmitPlan::New(NewTask {
-        task: Arc::new(task),
-        first,
-    }))
+    let task = Arc::new(task);
+    Ok(SubmitPlan::New(NewTask { task, first }))
+}
+
+/// The live task that a submit meets under its unique key. At most one field is set.
+struct KeyUsers {
+    holder: Option<Arc<Task>>,
+    /// Takes the key from a dead task.
+    taken: Option<Change>,
+    /// Waits behind the canceled task that the submit continues. The continuation must compensate before it starts.
+    follower: Option<Arc<Task>>,
+}
+
+impl KeyUsers {
+    fn find(view: &impl View, submit: &Submit, ending: Option<&Task>) -> Result<Self, StoreError> {
+        let holder = unique_keys::find_holder(view, submit, ending)?;
+        let taken = holder
+            .as_ref()
+            .and_then(|holder| unique_keys::take_key_from_dead(view, holder));
+        let mut holder = holder.filter(|_| taken.is_none());
+        let canceled = ending.filter(|ending| {
+            unique_keys::is_canceled(view, ending)
+                && handover::inherits_cancellation(ending, submit.metadata.get("function"))
+        });
+        let follower = holder
+            .take_if(|holder| canceled.is_some_and(|it| unique_keys::waits_for(holder, it.uuid)));
+        Ok(Self {
+            holder,
+            taken,
+            follower,
+        })
+    }
 }
 
 /// A task's row after the planned changes, which may have made it a part of the new task.
