@@ -188,7 +188,10 @@ impl Options {
         if uri.port_u16().is_none() && !is_bare_host {
             return Err(unusable(&"its port is invalid"));
         }
+        // For other user agents, the server omits payloads to stay below gRPC's default limit.
         let endpoint = endpoint
+            .user_agent(concat!("corndogs-rust/", env!("CARGO_PKG_VERSION")))
+            .map_err(|error| unusable(&error))?
             .connect_timeout(self.call_timeout)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)

@@ -23,6 +23,8 @@ _CHANNEL_OPTIONS: list[tuple[str, Any]] = [
     ("grpc.max_reconnect_backoff_ms", 1000),
     # Only the server's limits apply: gRPC's own would drop a task that the server has accepted.
     ("grpc.max_receive_message_length", -1),
+    # For other user agents, the server omits payloads to stay below gRPC's default limit.
+    ("grpc.primary_user_agent", "corndogs-python"),
     # An unresponsive connection is closed within 15 seconds.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", _fork.SILENCE_MS),

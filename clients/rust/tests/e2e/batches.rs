@@ -42,6 +42,14 @@ async fn bad_handlers_fail_their_batch() {
 }
 
 #[tokio::test]
+async fn a_batch_of_more_than_4_mib_returns_its_payloads() {
+    let cluster = Cluster::start(1).await;
+    let submits = [(); 5].map(|()| Submit::bytes("work", vec![b'p'; 1_000_000]));
+    let tasks = cluster.client().submit_many(submits).await.unwrap();
+    assert!(tasks.iter().all(|task| task.payload.len() == 1_000_000));
+}
+
+#[tokio::test]
 async fn outcomes_reach_their_tasks_despite_sorting_and_a_bad_payload() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();

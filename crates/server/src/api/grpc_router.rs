@@ -100,9 +100,10 @@ impl GrpcRouter {
         let Some(answer) = answer(path) else {
             return Box::pin(async { Ok(Status::unimplemented("").into_http()) });
         };
-        // The command line compares the returned payloads with its own.
+        // The command line and the client libraries accept large responses, and their callers may read the payloads.
         let agent = request.headers().get("user-agent");
-        let is_unlimited = agent.is_some_and(|agent| agent.as_bytes().starts_with(b"corndogs/"));
+        let agent = agent.and_then(|agent| agent.to_str().ok());
+        let is_unlimited = agent.is_some_and(|agent| agent.starts_with("corndogs"));
         Box::pin(async move {
             let mut grpc = Grpc::new(RawCodec { is_unlimited })
                 .max_decoding_message_size(max_message)
