@@ -133,16 +133,19 @@ def row_99_steps_that_exceed_the_time_limit_are_not_retried_after_a_cancellation
 def row_100_a_submit_waits_behind_a_canceled_task(trial: Trial) -> None:
     worker = trial.worker(functions=FUNCTIONS, concurrency=2)
     undo = {"do": "uncancelable", "steps": [effect("undo"), wait("undone")]}
-    old = trial.submit(saga(wait("go"), then=[undo]), function="strict", uniqueKey="k")
+    old = trial.submit(saga(wait("go"), then=[undo]), function="strict", uniqueKey=trial.queue)
     suspended_on(trial, old, "go")
     worker.do("cancel", uuid=old)
     respond(worker, old, "undo")
-    new = trial.submit(step("new", 2), function="strict", uniqueKey="k")
+    new = trial.submit(step("new", 2), function="strict", uniqueKey=trial.queue)
     assert new != old
     respond(worker, old, "undo", value=1)
     suspended_on(trial, old, "undone")
-    assert trial.submit(step("duplicate", 3), function="strict", uniqueKey="k") == new
+    assert trial.submit(step("duplicate", 3), function="strict", uniqueKey=trial.queue) == new
     assert not worker.of("begun", new)
+    for queue in (trial.queue, ""):
+        found = trial.call("GetTask", queue=queue, uniqueKey=trial.queue)["task"]
+        assert found["uuid"] == new, "a cancellation by key would miss the new task"
     signal(trial, old, "undone", 1)
     trial.ends(old, "canceled")
     assert trial.result(new) == 2

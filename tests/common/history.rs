@@ -93,8 +93,7 @@ impl History {
     fn claim(&mut self, task: &Task) {
         let id = id_of(task);
         self.assert_known(&id, "claimed");
-        // No timeout runs, so no task is claimed twice.
-        assert_eq!(task.attempt, 1, "{id} was claimed before: {task:?}");
+        // No timeout runs, so no two claims of a task are received. `check_drained` counts the unreceived ones.
         if let Some(other) = self.leases.insert(task.uuid.clone(), task.clone()) {
             panic!(
                 "two workers hold {id}: {} and {}",
@@ -145,9 +144,10 @@ impl History {
             Some(lease) => assert_eq!(found, lease, "a lease was lost"),
             None if found.attempt == 0 => assert_eq!(found.current_state, "submitted", "{found:?}"),
             None => {
-                assert_eq!(
-                    (found.current_state.as_str(), found.attempt),
-                    ("submitted-working", 1),
+                // The server undoes a claim if it notices that the caller has gone.
+                let state = found.current_state.as_str();
+                assert!(
+                    matches!(state, "submitted-working" | "submitted"),
                     "{found:?}"
                 );
                 let claims = self.unknown_claims.get(&found.worker);
@@ -171,10 +171,14 @@ impl History {
         for id in self.submitted.keys() {
             assert!(seen.contains(id), "{id} was acknowledged and is lost");
         }
-        let holderless = drained
-            .iter()
-            .filter(|task| task.attempt == 2 && !self.leases.contains_key(&task.uuid));
-        let holderless = holderless.count();
+        // Each attempt that no client received needs its own claim with an unknown outcome.
+        let received = |task: &Task| self.leases.get(&task.uuid).map_or(0, |lease| lease.attempt);
+        let before_leases = self.leases.values().map(|lease| lease.attempt - 1);
+        let before_drain = drained.iter().map(|task| task.attempt - 1 - received(task));
+        let holderless = before_leases.chain(before_drain);
+        let holderless: usize = holderless
+            .map(|count| usize::try_from(count).expect("an attempt was repeated"))
+            .sum();
         let unknown = self.unknown_claims.values().sum();
         assert!(
             holderless <= unknown,

@@ -216,13 +216,16 @@ async fn a_batch_as_long_as_a_message_goes_through_a_follower() {
     let mut random = Random::seeded("long batches");
     let mut cluster = Cluster::start(3).await;
     let (follower, leader) = cluster.follower_and_leader(&mut random).await;
-    let tasks = |random: &mut Random| {
+    let mut payloads = Vec::new();
+    let mut tasks = |random: &mut Random| {
         let tasks = (0..15).map(|_| SubmitTaskRequest {
             queue: QUEUE.into(),
             payload: random.bytes(MIB).into(),
             ..Default::default()
         });
-        tasks.collect::<Vec<_>>()
+        let tasks = tasks.collect::<Vec<_>>();
+        payloads.extend(tasks.iter().map(|task| task.payload.clone()));
+        tasks
     };
     let mut submitted = Vec::new();
     for id in [follower, leader] {
@@ -249,11 +252,9 @@ async fn a_batch_as_long_as_a_message_goes_through_a_follower() {
         assert!((1..=4).contains(&tasks.len()));
         claimed.extend(tasks);
     }
-    for (claimed, submitted) in claimed.iter().zip(&submitted) {
-        assert_eq!(
-            (&claimed.uuid, &claimed.payload),
-            (&submitted.uuid, &submitted.payload)
-        );
+    for ((claimed, submitted), payload) in claimed.iter().zip(&submitted).zip(payloads) {
+        assert_eq!(claimed.uuid, submitted.uuid);
+        assert!(claimed.payload == payload, "{}", claimed.uuid);
     }
     let completes = claimed.iter().map(complete).collect();
     assert_eq!(code(&api.complete_tasks(completes).await), tonic::Code::Ok);

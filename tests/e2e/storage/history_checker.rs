@@ -127,6 +127,19 @@ fn a_claim_by_nobody() {
 }
 
 #[test]
+#[should_panic(expected = "2 claimed by nobody, 1 unknown")]
+fn more_undone_claims_than_unknown_outcomes() {
+    let mut history = history();
+    history.add(&Event::ClaimUnknown {
+        worker: "w1".into(),
+    });
+    history.add(&Event::Claim {
+        task: task("b", 3, "w2"),
+    });
+    history.check_drained(&[task("b", 4, "")]);
+}
+
+#[test]
 #[should_panic(expected = "nothing was done")]
 fn a_refused_submit_that_was_done() {
     let mut history = history();

@@ -123,6 +123,13 @@ impl World {
             }
             if old.task.attempt == 0 && is_same_function(&new.task.metadata, &old.task.metadata) {
                 old.task.payload = new.task.payload;
+                if let Some(function) = new.task.metadata.remove(FUNCTION) {
+                    let labels = &mut old.task.metadata;
+                    if labels.insert(FUNCTION.into(), function.clone()) != Some(function) {
+                        labels.remove(SHARED_KEY);
+                        labels.extend(new.task.metadata.remove_entry(SHARED_KEY));
+                    }
+                }
                 if mode == UniqueMode::Debounce {
                     old.starts_at = new.starts_at;
                 }

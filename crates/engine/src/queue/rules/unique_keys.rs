@@ -142,8 +142,20 @@ pub(crate) fn decide(
 }
 
 /// Whether a task is live only to finish its cancellation, so that work given to it would be lost.
-pub(crate) fn is_canceled(view: &impl View, task: &Task) -> bool {
+pub(crate) fn is_canceled(view: &(impl View + ?Sized), task: &Task) -> bool {
     task.extras.cancellation.is_requested && view.has(version::CANCELED_HOLDERS)
+}
+
+/// Returns the task that a unique key names while `holder` has it: a canceled holder yields to its follower.
+///
+/// # Errors
+/// If the view can't be read.
+pub fn named_task(view: &(impl View + ?Sized), holder: Uuid) -> Result<Uuid, StoreError> {
+    let follower = match view.live(holder)? {
+        Some(task) if is_canceled(view, &task) => find_follower(view, &task)?,
+        _ => None,
+    };
+    Ok(follower.map_or(holder, |task| task.uuid))
 }
 
 /// Whether a submit and a task name different functions, of which neither lists the other by name, as after a rename.
@@ -202,7 +214,7 @@ pub fn collides(task: &Task, function: &str, declared: Option<&String>) -> bool 
 
 /// Returns the task with the same unique key that waits until `ahead` has ended.
 pub(crate) fn find_follower(
-    view: &impl View,
+    view: &(impl View + ?Sized),
     ahead: &Task,
 ) -> Result<Option<Arc<Task>>, StoreError> {
     let Some(uuid) = ahead.extras.follower else {

@@ -12,6 +12,7 @@ use crate::now::Now;
 use crate::proto::durable::{Publisher, SaveStep};
 use crate::queue::TaskRow;
 use crate::queue::base::lookup;
+use crate::queue::rules::unique_keys::named_task;
 use crate::queue::workflows::results;
 use crate::store::reserved::SEPARATOR;
 use crate::store::rows::encoding::{decode, encode};
@@ -127,12 +128,11 @@ impl ValueQuery {
         if self.unique_key.is_empty() {
             return Ok(self.uuid);
         }
-        match view
-            .unique_key_holder(&self.queue, &self.unique_key)?
-            .or(self.uuid)
-        {
-            None => self.last_publisher(view),
-            uuid => Ok(uuid),
+        let holder = view.unique_key_holder(&self.queue, &self.unique_key)?;
+        match (holder, self.uuid) {
+            (Some(holder), _) if self.uuid != Some(holder) => named_task(view, holder).map(Some),
+            (_, None) => self.last_publisher(view),
+            (_, uuid) => Ok(uuid),
         }
     }
 

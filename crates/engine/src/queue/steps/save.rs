@@ -3,7 +3,7 @@
 use super::editor::{EditError, StepEditor};
 use super::{failures, published, timeouts};
 use crate::proto::durable::{BeginStep, OnCancel, SaveStep, Signal, Target};
-use crate::queue::base::lookup::{Lookup, find_by_key, find_target};
+use crate::queue::base::lookup::{Lookup, find_target, load_indexed};
 use crate::queue::base::step::Step;
 use crate::queue::rules::unique_keys;
 use crate::queue::{Outcome, Rejection};
@@ -178,7 +178,7 @@ fn save_value(editor: &mut StepEditor, save: &SaveStep) -> Result<(), EditError>
     Ok(editor.write_with(&save.name, StepSource::Worker, save.value.clone(), details)?)
 }
 
-/// Looks up the task that holds a unique key or, without a key, the target. A canceled holder yields to its follower.
+/// Looks up the task that a unique key names or, without a key, the target.
 pub(crate) fn find_recipient(
     view: &impl View,
     target: Option<&Target>,
@@ -188,14 +188,11 @@ pub(crate) fn find_recipient(
     match key {
         "" => find_target(view, target),
         key => {
-            let holder = find_by_key(view, queue, key)?;
-            let follower = match &holder {
-                Some(holder) if unique_keys::is_canceled(view, holder) => {
-                    unique_keys::find_follower(view, holder)?
-                }
-                _ => None,
+            let Some(holder) = view.unique_key_holder(queue, key)? else {
+                return Ok(Lookup::Nothing);
             };
-            Ok(follower.or(holder).map_or(Lookup::Nothing, Lookup::Live))
+            let uuid = unique_keys::named_task(view, holder)?;
+            load_indexed(view, "unique keys", uuid).map(Lookup::Live)
         }
     }
 }

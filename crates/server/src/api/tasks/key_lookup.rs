@@ -11,6 +11,7 @@ use crate::node::Node;
 use crate::proto::v1alpha1::GetTaskRequest;
 use crate::queue::TaskRow;
 use crate::queue::read::indexed;
+use crate::queue::rules::unique_keys::named_task;
 use crate::store::View;
 use crate::store::rows::{Direction, Label};
 
@@ -18,7 +19,7 @@ const PAGE_TASKS: usize = 32;
 /// Bounds the search among the tasks that have the same key in other queues.
 const MAX_PAGES: usize = 2000;
 
-/// The uuid in the request, or else that of the key's holder, or else that of the newest task with the key.
+/// The uuid in the request, or else that of the task that its key names.
 pub(super) async fn resolve(
     node: &Node,
     request: &GetTaskRequest,
@@ -36,6 +37,18 @@ pub(super) async fn resolve(
     }
     validate::name("unique_key", key)?;
     validate::name("queue", queue)?;
+    let found = find_by_key(node, queue, key, caller).await?;
+    let named = found.map(|uuid| node.read_local(|view| named_task(view, uuid)));
+    named.transpose().map_err(to_status)
+}
+
+/// The uuid of the key's holder, or else that of the newest task with the key.
+async fn find_by_key(
+    node: &Node,
+    queue: &str,
+    key: &str,
+    caller: &WaitingCaller,
+) -> Result<Option<Uuid>, Status> {
     let holder = node.read(|view| view.unique_key_holder(queue, key)).await;
     if let Some(holder) = holder.map_err(to_status)? {
         return Ok(Some(holder));
