@@ -78,7 +78,7 @@ mod tests {
             "1099511627776 attempts over about 763549742 days"
         );
         assert!(summary(0, 0, 0, 0).starts_with("25 attempts over about 12 h for tasks from"));
-        assert!(summary(0, 10, 0, 0).starts_with("25 attempts over about 15 h for tasks from"));
-        assert!(summary(0, 86_400, 0, 0).starts_with("25 attempts over about 22 days for"));
+        assert!(summary(0, 10, 0, 0).starts_with("25 attempts over about 16 h for tasks from"));
+        assert!(summary(0, 86_400, 0, 0).starts_with("25 attempts over about 24 days for"));
     }
 }

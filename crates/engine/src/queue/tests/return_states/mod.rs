@@ -12,7 +12,7 @@ use crate::version;
 
 /// The calls after the submit, or after the submit and an ordinary claim. Each further call takes twenty times as long.
 fn sequence_length() -> usize {
-    std::env::var("CORNDOGS_SEQUENCE_LENGTH").map_or(3, |length| length.parse().unwrap())
+    std::env::var("CORNDOGS_TEST_SEQUENCE_LENGTH").map_or(3, |length| length.parse().unwrap())
 }
 
 #[derive(Default)]
