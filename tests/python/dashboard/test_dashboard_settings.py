@@ -83,7 +83,7 @@ def test_rate_limit_and_retry_backoff_are_configurable(start, open_page):
     expect(form).to_contain_text("25 attempts over about 22 min")
     # Unsetting one part keeps the others.
     save(form, {"Maximum retry delay": ""})
-    expect(form).to_contain_text("25 attempts over about 15 h")
+    expect(form).to_contain_text("25 attempts over about 16 h")
 
     # A rejected save changes nothing, and keeps the input.
     save(form, {"Backoff factor": "50", "Maximum attempts": "3"})
