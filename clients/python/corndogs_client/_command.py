@@ -162,7 +162,7 @@ def run_worker(
         sys.exit(_supervise(command, workers, options))
     code = _work(options, load_app, pool)
     if running:
-        _exit_now(code, "functions that are still running after cancellation")
+        _exit_now(code)
     sys.exit(code)
 
 
@@ -185,7 +185,7 @@ def _serve_health(address: tuple[str, int], check: Callable[[], health.Health]) 
         raise OSError(f"--health-port: cannot listen on port {address[1]}: {error.strerror}") from None
 
 
-def _exit_now(code: int, unfinished: str) -> None:
+def _exit_now(code: int, unfinished: str = "functions that are still running after cancellation") -> None:
     """Exits although the application's code is still running. All tasks have been released for other workers."""
     log.warning("terminating %s", unfinished)
     sentry.flush()
