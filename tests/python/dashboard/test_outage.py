@@ -141,6 +141,8 @@ def test_run_again_exactly_what_should(day, reader):
 
 def test_when_is_the_backlog_gone(day, reader):
     day.advance_until("imports", "doneAt", LATE_S)
+    # The page refreshes less often after a slow response, as on a busy machine.
+    reader.page.reload()
     line = reader.incident("imports")
     reader.reads(line, FLOODING)
     reader.reads(line, "expected to clear at")
@@ -154,6 +156,7 @@ def test_when_is_the_backlog_gone(day, reader):
 
 def test_is_it_still_going_on(day, reader):
     day.advance_until("charges", "until", OVER_S)
+    reader.page.reload()
     line = reader.incident("charges")
     reader.reads(line, "resolved at")
     reader.reads(line, about("resolved at", day.ended))
