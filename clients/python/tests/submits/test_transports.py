@@ -103,7 +103,7 @@ def test_grpc_may_take_longer_than_a_second_to_connect(shared_server):
 @pytest.mark.parametrize("options", [{}, {"channel_options": [("grpc.enable_retries", 0)]}])
 def test_a_batch_of_more_than_4_mib_returns_its_payloads(shared_server, options):
     async def script(client):
-        tasks = await client.submit_many([Submit("large-batch", b"p" * 1_000_000)] * 5)
+        tasks = await client.submit_many([Submit("large-batch", "p" * 999_998)] * 5)
         assert [len(task.payload) for task in tasks] == [1_000_000] * 5
 
     drive(address(shared_server), script, **options)
