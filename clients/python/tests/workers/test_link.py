@@ -7,6 +7,7 @@ import os
 import subprocess
 import sys
 import time
+import weakref
 from datetime import timedelta
 from unittest.mock import patch
 
@@ -73,10 +74,16 @@ def test_no_proxy_of_the_environment_is_used(server, monkeypatch):
 
 def test_event_loops_are_forgotten(server):
     client = Client(address(server))
+    loops = weakref.WeakSet()
+
+    async def submit():
+        loops.add(asyncio.get_running_loop())
+        await client.submit(Submit("q"))
+
     for _ in range(20):
-        asyncio.run(client.submit(Submit("q")))
+        asyncio.run(submit())
     gc.collect()
-    assert sum(isinstance(each, asyncio.BaseEventLoop) for each in gc.get_objects()) < 10
+    assert len(loops) <= 1
 
 
 def test_one_event_loop_may_close_a_client_that_another_one_uses(server):
