@@ -108,6 +108,7 @@ BEFORE = {
 # Values for placeholders; `Reader.fill` has more.
 MEANT = {
     "corndogs.example": "localhost",
+    "--listen 0.0.0.0:5080": "",
     "10.0.0.7": "127.0.0.1",
     "client.crt": "tls.crt",
     "client.key": "tls.key",
@@ -214,6 +215,8 @@ class Reader:
         for command in commands(block.text):
             if command.split()[:2] == ["corndogs", "run"]:
                 self.serve(self.fill(command.removesuffix("&")))
+            elif command.startswith("export CORNDOGS_"):
+                self.variables.update(pair.split("=", 1) for pair in self.fill(command).split()[1:])
             else:
                 self.run(self.fill(command), command)
 
@@ -265,7 +268,7 @@ class Reader:
             self.server.wait(PATIENCE)
 
     def _environment(self, **variables):
-        return environment(**self.variables, CORNDOGS_ADDRESS=f"127.0.0.1:{self.ports[0]}", **variables)
+        return environment(**{"CORNDOGS_ADDRESS": f"127.0.0.1:{self.ports[0]}", **self.variables, **variables})
 
     def _start(self, command, **variables):
         with open(self.output, "w", encoding="utf-8") as output:
@@ -291,6 +294,9 @@ def read(document, reader):
     try:
         if document in BEFORE:
             reader.follow(Block("sh", BEFORE[document]))
+        if document == "docs/operations/production-checklist.md":
+            certificates, *_ = blocks("docs/operations/tls.md")
+            reader.follow(certificates)
         for block in blocks(document):
             if not any(name == document and block.text.startswith(begin) for name, begin in NOT_RUN):
                 reader.follow(block)
