@@ -154,6 +154,7 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
         .field_attribute("Task.is_lease_expired", "#[serde(skip)]")
         .field_attribute("FailTaskRequest.payload", "#[serde(skip)]")
         .field_attribute("GetQueueResponse.max_payload", "#[serde(skip)]")
+        .field_attribute("ListTasksResponse.progress", "#[serde(skip)]")
         .field_attribute("SubmitTaskResponse.warnings", "#[serde(skip)]")
         .field_attribute("SubmitTasksResponse.warnings", "#[serde(skip)]")
         .field_attribute("SendMessageResponse.warnings", "#[serde(skip)]")

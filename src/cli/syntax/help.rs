@@ -32,7 +32,8 @@ const TASK_GROUPS: Groups = &[
     (
         "Everyday commands",
         &[
-            "submit", "list", "get", "history", "requeue", "run-now", "rerun", "update", "cancel",
+            "submit", "list", "search", "get", "history", "requeue", "run-now", "rerun", "update",
+            "cancel",
         ],
     ),
     (

@@ -227,7 +227,7 @@ mod tests {
             ("task frobnicate", "use one of submit, list,"),
             ("pause mail", "corndogs queue pause mail"),
             ("resume mail", "corndogs queue resume mail"),
-            ("search 4711", "corndogs task list --arg"),
+            ("search 4711", "corndogs task search 4711"),
             ("logs UUID", "corndogs task history"),
             ("task move UUID", "task update UUID --move-to"),
             ("reschedule UUID", "task update UUID --reschedule"),

@@ -182,7 +182,12 @@ fn add_implied_verb(command: &Command, words: &[OsString]) -> Option<Vec<OsStrin
     let (first, rest) = words.split_first()?;
     let (_, noun, verb) = IMPLIED_VERBS.iter().find(|(typed, ..)| first == typed)?;
     let verbs = command.find_subcommand(noun)?;
-    let is_explicit = rest.first().is_some_and(|next| {
+    // Without a term, `tasks search` keeps its released meaning, and lists the queue of that name.
+    let has_term = rest
+        .get(1)
+        .is_some_and(|word| !word.to_string_lossy().starts_with('-'));
+    let next = rest.first().filter(|next| *next != "search" || has_term);
+    let is_explicit = next.is_some_and(|next| {
         verbs.find_subcommand(next).is_some() || ["-h", "--help", "help"].iter().any(|h| next == h)
     });
     let verb = match *noun {

@@ -416,6 +416,9 @@ PauseFunction: function 1, paused 2 bool, pause_for 3 int64, reason 4
 SetQueueRequest: pause_function 24 PauseFunction
 ListTasksRequest: search 17 repeated string
 RequeueTasksResponse: skipped 4 map string int64
+ListTasksRequest: query 18
+ListTasksResponse: progress 5 ListProgress
+ListProgress: searched_tasks 1 int64, reached_time 2 int64
 ";
 
 const SCHEDULE_CALLS: &str =

@@ -1,5 +1,7 @@
 """The tabs, the status counts and the search field of the task list."""
 
+import re
+
 from dashboard_support import call, encode, fill
 from playwright.sync_api import expect
 from test_dashboard_incidents import die
@@ -67,7 +69,7 @@ def test_one_field_finds_ids_keys_arguments_and_errors_for_bulk_operations(start
 
     def search(text):
         page.get_by_label("Search tasks").fill(text)
-        with page.expect_response(lambda one: one.url.endswith("/ListTasks") and '"search"' in one.request.post_data):
+        with page.expect_response(lambda one: one.url.endswith("/ListTasks") and '"query"' in one.request.post_data):
             page.keyboard.press("Enter")
 
     short = f"{dead[:8]}…{dead[-4:]}"
@@ -86,9 +88,11 @@ def test_one_field_finds_ids_keys_arguments_and_errors_for_bulk_operations(start
     search(" ".join(f"field{number}=1" for number in range(20)))
     expect(page.get_by_text("No matching tasks")).to_be_visible()
     search("confirm-9")
+    expect(page.locator(".badge")).to_have_text("canceled")
+    page.get_by_role("group", name="Status").get_by_role("link", name="Live").click()
     other = page.get_by_text("Other tasks with this id or unique key").get_by_role("link")
     expect(other).to_have_attribute("href", f"#/task/{ordered}")
     field = page.get_by_role("combobox", name="Search for a queue")
     field.fill("no route")
     field.press("Enter")
-    expect(page).to_have_title(f"{dead} · Corndogs")
+    expect(page).to_have_title(re.compile(f"^{dead} · [0-9a-f]+ · Corndogs$"))

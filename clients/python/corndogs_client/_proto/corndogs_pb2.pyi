@@ -844,16 +844,18 @@ class FrameworkDetails(_message.Message):
     def __init__(self, arguments: _Optional[str] = ..., arguments_missing: _Optional[str] = ..., result_status: _Optional[str] = ..., result: _Optional[str] = ..., result_missing: _Optional[str] = ...) -> None: ...
 
 class ListTasksResponse(_message.Message):
-    __slots__ = ("tasks", "next_page_token", "notes", "capabilities")
+    __slots__ = ("tasks", "next_page_token", "notes", "capabilities", "progress")
     TASKS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     NOTES_FIELD_NUMBER: _ClassVar[int]
     CAPABILITIES_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
     tasks: _containers.RepeatedCompositeFieldContainer[ListedTask]
     next_page_token: str
     notes: _containers.RepeatedScalarFieldContainer[str]
     capabilities: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, tasks: _Optional[_Iterable[_Union[ListedTask, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., notes: _Optional[_Iterable[str]] = ..., capabilities: _Optional[_Iterable[str]] = ...) -> None: ...
+    progress: _looking_pb2.ListProgress
+    def __init__(self, tasks: _Optional[_Iterable[_Union[ListedTask, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., notes: _Optional[_Iterable[str]] = ..., capabilities: _Optional[_Iterable[str]] = ..., progress: _Optional[_Union[_looking_pb2.ListProgress, _Mapping]] = ...) -> None: ...
 
 class ListedTask(_message.Message):
     __slots__ = ("task", "is_archived", "is_delayed", "is_in_flight", "is_suspended", "claim_time", "status", "has_custom_state", "run_time_us", "framework")

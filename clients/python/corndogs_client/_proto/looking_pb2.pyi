@@ -282,7 +282,7 @@ class TaskFilter(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., worker: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., submitted_from: _Optional[int] = ..., submitted_before: _Optional[int] = ..., updated_from: _Optional[int] = ..., updated_before: _Optional[int] = ..., is_in_flight: bool = ..., is_delayed: bool = ..., is_archived: bool = ..., or_archived: bool = ..., uuids: _Optional[_Iterable[str]] = ..., attempt: _Optional[int] = ..., last_error: _Optional[str] = ..., run: _Optional[str] = ..., statuses: _Optional[_Iterable[str]] = ..., unique_key: _Optional[str] = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
-    __slots__ = ("filter", "page_size", "page_token", "with_payload", "newest_first", "uuid_prefix", "metadata_value", "cause", "max_payload_bytes", "is_dead", "error_part", "payload_part", "status", "order", "uuid_suffix", "arguments", "search")
+    __slots__ = ("filter", "page_size", "page_token", "with_payload", "newest_first", "uuid_prefix", "metadata_value", "cause", "max_payload_bytes", "is_dead", "error_part", "payload_part", "status", "order", "uuid_suffix", "arguments", "search", "query")
     FILTER_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -300,6 +300,7 @@ class ListTasksRequest(_message.Message):
     UUID_SUFFIX_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
     SEARCH_FIELD_NUMBER: _ClassVar[int]
+    QUERY_FIELD_NUMBER: _ClassVar[int]
     filter: TaskFilter
     page_size: int
     page_token: str
@@ -317,7 +318,16 @@ class ListTasksRequest(_message.Message):
     uuid_suffix: str
     arguments: _containers.RepeatedScalarFieldContainer[str]
     search: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, filter: _Optional[_Union[TaskFilter, _Mapping]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., with_payload: bool = ..., newest_first: bool = ..., uuid_prefix: _Optional[str] = ..., metadata_value: _Optional[str] = ..., cause: _Optional[str] = ..., max_payload_bytes: _Optional[int] = ..., is_dead: bool = ..., error_part: _Optional[str] = ..., payload_part: _Optional[str] = ..., status: _Optional[str] = ..., order: _Optional[str] = ..., uuid_suffix: _Optional[str] = ..., arguments: _Optional[_Iterable[str]] = ..., search: _Optional[_Iterable[str]] = ...) -> None: ...
+    query: str
+    def __init__(self, filter: _Optional[_Union[TaskFilter, _Mapping]] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., with_payload: bool = ..., newest_first: bool = ..., uuid_prefix: _Optional[str] = ..., metadata_value: _Optional[str] = ..., cause: _Optional[str] = ..., max_payload_bytes: _Optional[int] = ..., is_dead: bool = ..., error_part: _Optional[str] = ..., payload_part: _Optional[str] = ..., status: _Optional[str] = ..., order: _Optional[str] = ..., uuid_suffix: _Optional[str] = ..., arguments: _Optional[_Iterable[str]] = ..., search: _Optional[_Iterable[str]] = ..., query: _Optional[str] = ...) -> None: ...
+
+class ListProgress(_message.Message):
+    __slots__ = ("searched_tasks", "reached_time")
+    SEARCHED_TASKS_FIELD_NUMBER: _ClassVar[int]
+    REACHED_TIME_FIELD_NUMBER: _ClassVar[int]
+    searched_tasks: int
+    reached_time: int
+    def __init__(self, searched_tasks: _Optional[int] = ..., reached_time: _Optional[int] = ...) -> None: ...
 
 class ListDeadCausesRequest(_message.Message):
     __slots__ = ("queue", "page_token", "max_causes")

@@ -22,7 +22,7 @@ use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
 use crate::cli::output::text_format::format_run_time;
 use crate::proto::v1alpha1::{
     GetTaskHistoryRequest, GetTaskHistoryResponse, ListDeadCausesRequest, ListTasksRequest,
-    ListTasksResponse,
+    ListTasksResponse, ListedTask,
 };
 use crate::store::rows::is_custom_state;
 
@@ -108,10 +108,10 @@ fn format_history(response: &GetTaskHistoryResponse) -> String {
     format_table(&rows) + &dropped
 }
 
-/// List tasks, or search by argument, error or status
+/// List tasks by queue, status, argument or error
 ///
 /// Tasks are listed one page at a time, oldest first. Finished tasks are listed with --status completed, --unique-key
-/// or --or-archived.
+/// or --or-archived. To find a task in any status, use `corndogs task search`.
 #[derive(Debug, Args)]
 pub struct ListTasks {
     #[command(flatten)]
@@ -239,7 +239,7 @@ async fn list_page(
 }
 
 /// Collects the notes of several pages.
-fn add_notes(notes: &mut Vec<String>, more: Vec<String>) {
+pub fn add_notes(notes: &mut Vec<String>, more: Vec<String>) {
     for note in more {
         if notes.len() < MAX_NOTES && !notes.contains(&note) {
             notes.push(note);
@@ -248,7 +248,7 @@ fn add_notes(notes: &mut Vec<String>, more: Vec<String>) {
 }
 
 /// Adds what the server could not search, and where else it found matches.
-fn with_search_notes(mut answer: CommandOutput, notes: &[String]) -> CommandOutput {
+pub fn with_search_notes(mut answer: CommandOutput, notes: &[String]) -> CommandOutput {
     let notes = notes.iter().map(|note| escape_control(note));
     let lines = answer.note.take().into_iter().chain(notes);
     answer.note = lines.reduce(|text, line| format!("{text}\nnote: {line}"));
@@ -265,22 +265,10 @@ pub async fn list_all(
     let (mut is_empty, mut notes) = (true, Vec::new());
     loop {
         let response = fetch_matching(client, request.clone(), extra).await?;
-        let text = match client.format {
-            OutputFormat::Human => format_tasks(&response.tasks, request.with_payload),
-            OutputFormat::Json => format_json_lines(&response.tasks)?,
-        };
         is_empty &= response.tasks.is_empty();
         add_notes(&mut notes, response.notes);
-        let mut stdout = std::io::stdout().lock();
-        let written = stdout.write_all(escape_if_terminal(client.format, text).as_bytes());
-        match written.and_then(|()| stdout.flush()) {
-            Ok(()) => {}
-            // It is not an error if a reader, such as `head`, closes the pipe early.
-            Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => break,
-            Err(error) => {
-                let reason = format!("cannot write the output: {error}");
-                return Err(CommandError::Failed(reason));
-            }
+        if !print_page(client, &response.tasks, request.with_payload)? {
+            break;
         }
         request.page_token = response.next_page_token;
         if limit.is_some() {
@@ -297,6 +285,27 @@ pub async fn list_all(
         false => answer,
     };
     Ok(with_search_notes(answer, &notes))
+}
+
+/// Prints one of several pages. Returns false if a reader, such as `head`, has closed the pipe, which is not an error.
+pub fn print_page(
+    client: &ClientFlags,
+    tasks: &[ListedTask],
+    with_payload: bool,
+) -> Result<bool, CommandError> {
+    let text = match client.format {
+        OutputFormat::Human => format_tasks(tasks, with_payload),
+        OutputFormat::Json => format_json_lines(tasks)?,
+    };
+    let mut stdout = std::io::stdout().lock();
+    let written = stdout.write_all(escape_if_terminal(client.format, text).as_bytes());
+    match written.and_then(|()| stdout.flush()) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(CommandError::Failed(format!(
+            "cannot write the output: {error}"
+        ))),
+    }
 }
 
 fn filter_queue(request: &ListTasksRequest) -> String {
@@ -379,6 +388,23 @@ pub async fn fetch_matching(
     mut request: ListTasksRequest,
     extra: &ExtraFilter,
 ) -> Result<ListTasksResponse, CommandError> {
+    let mut notes = Vec::new();
+    loop {
+        let mut page = fetch_filtered_page(client, request.clone(), extra).await?;
+        add_notes(&mut notes, std::mem::take(&mut page.notes));
+        if !page.tasks.is_empty() || page.next_page_token.is_empty() {
+            return Ok(ListTasksResponse { notes, ..page });
+        }
+        request.page_token = page.next_page_token;
+    }
+}
+
+/// Like [`fetch_matching`], but the page may be empty although more follow.
+pub async fn fetch_filtered_page(
+    client: &ClientFlags,
+    mut request: ListTasksRequest,
+    extra: &ExtraFilter,
+) -> Result<ListTasksResponse, CommandError> {
     request.error_part.clone_from(&extra.error_part);
     request.payload_part.clone_from(&extra.payload_part);
     request.arguments.clone_from(&extra.arguments);
@@ -390,23 +416,16 @@ pub async fn fetch_matching(
     if hides_payload {
         (request.with_payload, request.max_payload_bytes) = (true, SEARCHED_PAYLOAD_BYTES);
     }
-    let mut notes = Vec::new();
-    loop {
-        let mut page = fetch_task_page(client, request.clone()).await?;
-        check_argument_search(&extra.arguments, &page.capabilities)?;
-        add_notes(&mut notes, std::mem::take(&mut page.notes));
-        page.tasks.retain(|listed| extra.matches(listed));
-        if hides_payload {
-            for listed in &mut page.tasks {
-                listed.framework = None;
-                listed.task.iter_mut().for_each(|task| task.payload.clear());
-            }
+    let mut page = fetch_task_page(client, request).await?;
+    check_argument_search(&extra.arguments, &page.capabilities)?;
+    page.tasks.retain(|listed| extra.matches(listed));
+    if hides_payload {
+        for listed in &mut page.tasks {
+            listed.framework = None;
+            listed.task.iter_mut().for_each(|task| task.payload.clear());
         }
-        if !page.tasks.is_empty() || page.next_page_token.is_empty() {
-            return Ok(ListTasksResponse { notes, ..page });
-        }
-        request.page_token = page.next_page_token;
     }
+    Ok(page)
 }
 
 fn format_json_lines(tasks: &[impl Serialize]) -> Result<String, CommandError> {

@@ -14,6 +14,7 @@ pub mod parts;
 mod placement;
 mod requeue;
 mod rerun;
+mod search;
 mod signals;
 pub mod state_names;
 mod step_flags;
@@ -30,6 +31,7 @@ verbs! {
     TaskCommand {
         Submit(Box<submit_get_claim::SubmitTask>),
         List(Box<list_and_history::ListTasks>),
+        Search(Box<search::SearchTasks>),
         Get(submit_get_claim::GetTask),
         Requeue(requeue::RequeueTask),
         RunNow(requeue::RunTaskNow),

@@ -9,8 +9,8 @@ use prost::Message;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::celery;
 use super::list_filter::{ARGUMENT_SEARCH, ListFilter, PayloadMatch, load_payload, parse_filter};
+use super::{celery, search_query};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::page_token::MAX_PAGE_BYTES;
 use crate::api::convert::validate::{self, CheckResult, invalid};
@@ -52,9 +52,10 @@ const DELETED_PAYLOADS: &str = "Some finished tasks could not be searched, becau
 /// If a field is invalid, or the node cannot serve the read.
 pub async fn list(
     backend: &Backend,
-    request: api::ListTasksRequest,
+    mut request: api::ListTasksRequest,
     caller: Arc<Caller>,
 ) -> Result<api::ListTasksResponse, Status> {
+    search_query::apply_defaults(&mut request);
     let _turn = backend.lists.acquire().await;
     let node = &backend.node;
     let finer = ListFilter::from_request(&request, is_known_cause(backend, &request).await?)?;
@@ -97,6 +98,7 @@ pub async fn list(
 
     let capability = node.has(version::TASK_STATUSES).then_some("task_statuses");
     Ok(api::ListTasksResponse {
+        progress: Some(page.progress(order, resume)),
         tasks: page.tasks.into_iter().map(|(_, task)| task).collect(),
         next_page_token: resume.map_or_else(String::new, |(first, uuid)| {
             let before_seq = first.cast_unsigned();
@@ -204,7 +206,7 @@ struct Page<'a> {
     /// The tasks, each with its submit time and order of arrival.
     tasks: Vec<((i64, u64), api::ListedTask)>,
     bytes: usize,
-    reads_payloads: bool,
+    searched_tasks: i64,
     kept_bytes: usize,
     /// Whether a task was skipped that might have matched by a payload that was deleted.
     has_deleted_payloads: bool,
@@ -241,7 +243,7 @@ impl<'a> Page<'a> {
             payload_bytes,
             tasks: Vec::new(),
             bytes: NOTE_BYTES,
-            reads_payloads: request.with_payload || finer.reads_payloads(),
+            searched_tasks: 0,
             kept_bytes: 0,
             has_deleted_payloads: false,
             unsearched: BTreeSet::new(),
@@ -264,21 +266,26 @@ impl<'a> Page<'a> {
             if is_over || self.kept_bytes >= MAX_KEPT_BYTES {
                 return RowDecision::Full;
             }
-            self.take(row).unwrap_or_else(|error| {
+            let decision = self.take(row).unwrap_or_else(|error| {
                 failure = Err(error);
                 RowDecision::Full
-            })
+            });
+            self.searched_tasks += i64::from(decision != RowDecision::Full && self.may_read(row));
+            decision
         };
         let resume = node.list(search, after, take).await?;
         failure.map(|()| resume.filter(|(_, uuid)| !is_over && !is_past_end(uuid)))
     }
 
     fn take(&mut self, row: &TaskRow) -> Result<RowDecision, NodeError> {
-        let Some(row) = self.select(row)? else {
+        let Some(mut row) = self.select(row)? else {
             return Ok(RowDecision::Passed);
         };
         if self.tasks.len() >= self.max_tasks {
             return Ok(RowDecision::Full);
+        }
+        if self.payload_bytes > 0 && row.payload.is_empty() {
+            self.attach_payload(&mut row)?;
         }
         let listed = to_listed_task(&row, self.payload_bytes)?;
         // The field's tag and length take up to five more bytes.
@@ -290,21 +297,16 @@ impl<'a> Page<'a> {
         Ok(RowDecision::Taken)
     }
 
-    /// Returns the task if it matches, with its kept payload if that is needed.
+    /// Returns the task if it matches, with its kept payload if that had to be searched.
     fn select<'r>(&mut self, row: &'r TaskRow) -> Result<Option<Cow<'r, TaskRow>>, NodeError> {
-        if !self.caller.has_role(READ, RoleScope::Queue(&row.queue)) || !self.finer.matches(row) {
+        if !self.may_read(row) || !self.finer.matches(row) {
             return Ok(None);
         }
-        let (mut row, mut is_stored) = (Cow::Borrowed(row), !row.is_archived());
-        if self.reads_payloads && !is_stored {
-            let now = self.node.clock().now();
-            row = Cow::Owned(self.node.read_local(|view| {
-                let row = kept_payloads::attach(view, now, row.into_owned())?;
-                is_stored = !row.payload.is_empty() || kept_payloads::is_kept(view, now, &row)?;
-                Ok(row)
-            })?);
-            self.kept_bytes += row.payload.len();
+        let mut row = Cow::Borrowed(row);
+        if !self.finer.needs_payload(&row) {
+            return Ok(Some(row));
         }
+        let is_stored = self.attach_payload(&mut row)?;
         match self.finer.matches_payload(&row)? {
             PayloadMatch::Yes => return Ok(Some(row)),
             PayloadMatch::No => {}
@@ -313,6 +315,34 @@ impl<'a> Page<'a> {
         }
         self.has_deleted_payloads |= !is_stored;
         Ok(None)
+    }
+
+    fn may_read(&self, row: &TaskRow) -> bool {
+        self.caller.has_role(READ, RoleScope::Queue(&row.queue))
+    }
+
+    /// Adds a finished task's kept payload. Returns false if the payload was deleted.
+    fn attach_payload(&mut self, row: &mut Cow<'_, TaskRow>) -> Result<bool, NodeError> {
+        if !row.is_archived() {
+            return Ok(true);
+        }
+        let now = self.node.clock().now();
+        let (attached, is_stored) = self.node.read_local(|view| {
+            let row = kept_payloads::attach(view, now, TaskRow::clone(row))?;
+            let is_stored = !row.payload.is_empty() || kept_payloads::is_kept(view, now, &row)?;
+            Ok((row, is_stored))
+        })?;
+        self.kept_bytes += attached.payload.len();
+        *row = Cow::Owned(attached);
+        Ok(is_stored)
+    }
+
+    fn progress(&self, order: Order, resume: Option<Cursor>) -> api::ListProgress {
+        let reached = resume.filter(|_| order == Order::SubmitTime);
+        api::ListProgress {
+            searched_tasks: self.searched_tasks,
+            reached_time: reached.map_or(0, |(time, _)| time),
+        }
     }
 
     fn payload_notes(&self) -> Vec<&'static str> {

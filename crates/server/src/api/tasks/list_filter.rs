@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::arguments::{self, ArgumentCondition};
 use super::celery::message::Message;
 use super::json_text;
+use super::search_query;
 use super::search_term::SearchTerm;
 use crate::api::convert::statuses;
 use crate::api::convert::validate::{self, CheckResult, invalid};
@@ -80,9 +81,11 @@ impl ListFilter {
         let error = request.cause.as_deref().filter(|_| !is_known_cause);
         let arguments = request.arguments.iter();
         let arguments = arguments.map(|term| ArgumentCondition::parse(term));
+        let mut search = SearchTerm::parse_all(&request.search)?;
+        search.extend(search_query::parse(&request.query)?);
         Ok(Self {
             arguments: arguments.collect::<CheckResult<_>>()?,
-            search: SearchTerm::parse_all(&request.search)?,
+            search,
             pasted_error: error
                 .map(error_causes::extract_cause)
                 .filter(|masked| !masked.is_empty()),
@@ -164,14 +167,16 @@ impl ListFilter {
                 .is_none_or(|cause| self.has_cause(row, cause))
     }
 
-    /// Whether any condition concerns the payload.
-    pub fn reads_payloads(&self) -> bool {
-        !self.payload_part.is_empty() || !self.arguments.is_empty() || !self.search.is_empty()
+    /// Whether the task's payload can change whether it matches.
+    pub fn needs_payload(&self, row: &TaskRow) -> bool {
+        !self.payload_part.is_empty()
+            || !self.arguments.is_empty()
+            || !self.search.iter().all(|term| term.matches_row(row))
     }
 
     /// Whether a task's payload meets its conditions. Fails as [`load_payload`] does.
     pub fn matches_payload(&self, row: &TaskRow) -> Result<PayloadMatch, NodeError> {
-        if !self.reads_payloads() {
+        if !self.needs_payload(row) {
             return Ok(PayloadMatch::Yes);
         }
         let payload = load_payload(row)?;

@@ -16,6 +16,7 @@ pub(super) mod lifecycle;
 pub(super) mod list;
 pub(super) mod list_filter;
 pub(super) mod rerun;
+mod search_query;
 mod search_term;
 pub(super) mod steps;
 pub(super) mod submit;

@@ -1,4 +1,4 @@
-//! One entry of `ListTasksRequest.search`, which may match any field that users search by.
+//! One term of `ListTasksRequest.search` or `query`, which may match any field that users search by.
 
 use serde_json::Value;
 use uuid::Uuid;
@@ -11,13 +11,14 @@ use crate::queue::TaskRow;
 /// A shorter text, such as an order number, would match uuids by chance.
 const MIN_UUID_DIGITS: usize = 8;
 
+/// Page tokens depend on the debug output, and must stay valid during a rolling upgrade.
 #[derive(Debug)]
 pub struct SearchTerm {
     /// In lowercase.
     text: String,
     /// The first and last hex digits of a uuid, if the text can be a short id.
     uuid_ends: Option<(String, String)>,
-    /// The text as a part of any argument, and as a condition if it is one.
+    /// First the text as a part of any value, then as a condition if it is one.
     arguments: Vec<ArgumentCondition>,
 }
 
@@ -47,9 +48,25 @@ impl SearchTerm {
         })
     }
 
+    /// A term of a query, without its quotes. `part` is the form that is searched within longer texts.
+    pub fn in_query(term: &str, part: &str) -> Self {
+        let (text, part) = (term.to_lowercase(), part.to_lowercase());
+        let mut arguments = vec![match part.trim_matches('*') {
+            inner if !inner.is_empty() && inner != part => ArgumentCondition::containing(inner),
+            _ => ArgumentCondition::containing_whole_numbers(&part),
+        }];
+        arguments.extend(ArgumentCondition::parse(term).ok());
+        Self {
+            uuid_ends: uuid_ends(&text),
+            arguments,
+            text,
+        }
+    }
+
     /// Whether the task has the term outside its payload.
     pub fn matches_row(&self, row: &TaskRow) -> bool {
-        let contains = |text: &str| text.to_lowercase().contains(&self.text);
+        let part = self.arguments.first();
+        let contains = |text: &str| part.is_some_and(|part| part.matches_text(text));
         let mut metadata = row.extras.metadata.iter();
         self.matches_uuid(&row.uuid)
             || contains(row.original_unique_key())

@@ -24,6 +24,7 @@ enum Comparison {
     Prefix,
     Suffix,
     Contains,
+    ContainsWholeNumbers,
 }
 
 impl ArgumentCondition {
@@ -71,6 +72,19 @@ impl ArgumentCondition {
         }
     }
 
+    /// Like [`Self::containing`], but the text must not begin or end inside a number.
+    pub fn containing_whole_numbers(text: &str) -> Self {
+        Self {
+            comparison: Comparison::ContainsWholeNumbers,
+            ..Self::containing(text)
+        }
+    }
+
+    /// Compares a text that is not an argument.
+    pub fn matches_text(&self, text: &str) -> bool {
+        self.compare_lowercase(&text.to_lowercase(), self.comparison)
+    }
+
     pub fn matches(&self, arguments: &Value) -> bool {
         let test = |value: &Value| self.compare(value, self.comparison);
         let Some(path) = &self.path else {
@@ -99,13 +113,30 @@ impl ArgumentCondition {
             Value::Number(number) if number.as_f64() == self.number => return true,
             value => value.to_string(),
         };
+        self.compare_lowercase(&text, comparison)
+    }
+
+    fn compare_lowercase(&self, text: &str, comparison: Comparison) -> bool {
         match comparison {
             Comparison::Literal | Comparison::Equal => text == self.text,
             Comparison::Prefix => text.starts_with(&self.text),
             Comparison::Suffix => text.ends_with(&self.text),
             Comparison::Contains => text.contains(&self.text),
+            Comparison::ContainsWholeNumbers => contains_whole_numbers(text, &self.text),
         }
     }
+}
+
+/// Leading zeros are not a part of a number.
+fn contains_whole_numbers(text: &str, part: &str) -> bool {
+    let digit = |c: char| c.is_ascii_digit();
+    text.match_indices(part).any(|(at, _)| {
+        let (before, after) = (&text[..at], &text[at + part.len()..]);
+        let ends_inside = part.ends_with(digit) && after.starts_with(digit);
+        let begins_inside =
+            || part.starts_with(digit) && before.trim_end_matches('0').ends_with(digit);
+        !ends_inside && !begins_inside()
+    })
 }
 
 fn has_anywhere(value: &Value, test: &dyn Fn(&Value) -> bool) -> bool {

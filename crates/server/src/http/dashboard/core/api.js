@@ -98,8 +98,9 @@ const timeout = () => new Promise((_, refuse) => { setTimeout(() => refuse(new A
 /**
  * Polls while the page is visible and refreshing is not paused. `of` identifies the query that a response belongs to. If a refresh of live
  * data fails, the last response is kept and `error` stays unset: the layout then shows a warning with the age of the data.
+ * With `loadsHidden`, the first call is also made in a background tab.
  */
-export function usePolled(ask, keys, everyMs = REFRESH_MS) {
+export function usePolled(ask, keys, everyMs = REFRESH_MS, { loadsHidden } = {}) {
   const { main } = useContext(PageContext);
   const [state, setState] = useState({});
   const newest = useRef(ask);
@@ -126,7 +127,8 @@ export function usePolled(ask, keys, everyMs = REFRESH_MS) {
     };
     const poll = async () => {
       clearTimeout(timer);
-      if (document.hidden || isOver || !main.isConnected || (live.isPaused && !isFirst)) return;
+      if (document.hidden && !(loadsHidden && isFirst)) return;
+      if (isOver || !main.isConnected || (live.isPaused && !isFirst)) return;
       isFirst = false;
       const began = performance.now();
       let pause = everyMs;

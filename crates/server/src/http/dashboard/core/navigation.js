@@ -83,10 +83,11 @@ export function navigate() {
   return at;
 }
 
-/** Pagination: returns the current page token, and a function that renders the navigation buttons. */
+/** Pagination: returns the current page token, and functions that render the buttons and show the first page. */
 export function usePages() {
   const [tokens, setTokens] = useState([""]);
   const go = tokens => { setTokens(tokens); scrollTo(0, 0); };
   return [tokens.at(-1), next => html`<div class="row">${tokens.length > 1 && html`<button type="button" onClick=${() => go(tokens.slice(0, -1))}>Previous page</button>`}
-    ${next && html`<button type="button" onClick=${() => go([...tokens, next])}>Next page</button>`}</div>`];
+    ${next && html`<button type="button" onClick=${() => go([...tokens, next])}>Next page</button>`}</div>`,
+  () => setTokens([""])];
 }

@@ -31,8 +31,9 @@ const listTasks = (criteria, pageSize) => call("ListTasks", { filter: { orArchiv
 
 /** The page of the only matching task, or the list of several; and the server's notes. */
 async function findTasks(criteria, query) {
-  const { tasks = [], notes = [] } = await listTasks(criteria, 2);
-  return { notes, page: tasks.length > 1 ? link("tasks", "", query) : tasks[0] && link("task", tasks[0].task.uuid) };
+  const { tasks = [], notes = [], nextPageToken } = await listTasks(criteria, 2);
+  const page = tasks.length > 1 ? link("tasks", "", query) : tasks[0] && link("task", tasks[0].task.uuid);
+  return { notes, page, hasMore: Boolean(nextPageToken) };
 }
 
 const findByKey = uniqueKey => findTasks({ filter: { uniqueKey } }, { uniqueKey });
@@ -93,10 +94,11 @@ async function resolve(text, others) {
   if (!found.length && !isKey && (await call("GetRun", { run: text }).catch(() => ({}))).isKnown) options.push([text, link("run", text), "run"]);
   if (options.length > 1) return { message: choices(matches.length ? "Several matches:" : "Several names match:", options) };
   if (options.length || isUuid) return { page: options[0]?.[1] ?? link("task", text) };
-  const { page } = await findByFilter({ search: text });
-  if (page) return { page };
+  const { page, hasMore } = await findByFilter({ search: text });
+  // The task list continues the search.
+  if (page || hasMore) return { page: page ?? link("tasks", "", { search: text }) };
   const search = field => link("tasks", "", { [field]: text, stands: "live and archived" });
-  const summary = `No name, task id or unique key matches, and a one-second search found no such argument, error or metadata value. ${notes.map(sentence).join(" ")}`;
+  const summary = `No name or task matches. ${notes.map(sentence).join(" ")}`;
   return { message: choices(summary, [["Search all tasks", search("search")], ["Search payloads", search("payload")]]) };
 }
 

@@ -6,6 +6,7 @@ import { maskCondition } from "../core/settings.js";
 import { duplicateWarning } from "../cluster/audit.js";
 import { runBulkOperation } from "./bulk-progress.js";
 import { cancellationWarning } from "./celery.js";
+import { conditions as splitConditions } from "./filter.js";
 
 const MAX_COUNTED = 20000;
 /** The maximum page size of a task list. */
@@ -16,8 +17,8 @@ const MAX_QUEUES = 100;
 const LONGEST_ERROR = 150;
 
 /** Describes a list's filter. The audit log stores this text, and a repeated operation is detected by comparing it. */
-export function describeFilter({ filter: { uuids = [], queue, currentState, worker, run, uniqueKey, statuses = [], metadata = {}, ...filter }, search, arguments: conditions, cause, metadataValue, errorPart, payloadPart }) {
-  const named = [["queue", queue], ["matching", search?.map(maskCondition).join(" and ")], ["state", currentState], ["unique key", uniqueKey], ["worker", worker], ["run", run], ["error", cause?.slice(0, LONGEST_ERROR)], ["error containing", errorPart], ["arguments", conditions?.map(maskCondition).join(" and ")], ["payload containing", payloadPart], ["metadata value", metadataValue], ...Object.entries(metadata)];
+export function describeFilter({ filter: { uuids = [], queue, currentState, worker, run, uniqueKey, statuses = [], metadata = {}, ...filter }, query = "", arguments: conditions, cause, metadataValue, errorPart, payloadPart }) {
+  const named = [["queue", queue], ["matching", splitConditions(query).map(maskCondition).join(" and ")], ["state", currentState], ["unique key", uniqueKey], ["worker", worker], ["run", run], ["error", cause?.slice(0, LONGEST_ERROR)], ["error containing", errorPart], ["arguments", conditions?.map(maskCondition).join(" and ")], ["payload containing", payloadPart], ["metadata value", metadataValue], ...Object.entries(metadata)];
   const status = [[statuses.length, statuses.join(" or ")], [filter.updatedFrom || filter.updatedBefore, "in the selected time range"], [cause === "", "without a message"]];
   const words = [...named.filter(([, value]) => value).map(pair => pair.join(" ")), ...status.filter(([is]) => is).map(([, word]) => word)];
   if (uuids.length) words.unshift(uuids.length === 1 ? uuids[0] : "selected manually");
@@ -33,7 +34,7 @@ const taskCount = tasks => counted(tasks, "task");
 const destructiveLabels = (verb, amount, tasks) => ({ confirm: `${verb} ${amount}`, dismiss: tasks === 1 ? "Keep it" : "Keep them" });
 
 /** Whether a list's description identifies its tasks. It does not for time ranges, manual selections and masked arguments. */
-const isNamed = ({ filter: { uuids = [], updatedFrom, updatedBefore }, search = [], arguments: conditions = [] }) => uuids.length < 2 && !updatedFrom && !updatedBefore && [...search, ...conditions].every(text => maskCondition(text) === text);
+const isNamed = ({ filter: { uuids = [], updatedFrom, updatedBefore }, query = "", arguments: conditions = [] }) => uuids.length < 2 && !updatedFrom && !updatedBefore && [...splitConditions(query), ...conditions].every(text => maskCondition(text) === text);
 
 /** A confirmation prompt, followed by a warning if the same operation ran recently. */
 async function withDuplicateWarning(text, method, about, isSure = true) {

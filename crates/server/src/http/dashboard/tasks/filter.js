@@ -7,7 +7,7 @@ import { LIVE } from "./status.js";
 
 /** The choices besides a single status, each with its label and filter. */
 export const GROUPS = new Map([
-  ["", ["Live", {}]],
+  ["live", ["Live", { isArchived: false }]],
   ["not dead", ["Live, except dead", { statuses: LIVE.filter(status => status !== "dead") }]],
   ["archived", ["Finished", { isArchived: true }]],
   ["live and archived", ["All", { orArchived: true }]],
@@ -15,15 +15,16 @@ export const GROUPS = new Map([
 const ORDERS = [["", "Newest first"], ["oldest first", "Oldest first"], ["due", "Due first"]];
 /** The URL parameters of the fields under "More filters". */
 const MORE_FILTERS = ["state", "function", "args", "uniqueKey", "worker", "error", "payload", "run", "key", "value", "cause", "from", "before"];
-const MAX_TERMS = 16;
 /** Stands for the empty cause, because an empty field matches all tasks. */
 export const NO_ERROR = "(no error)";
 
 /** A space starts another condition only before `NAME=` and outside of quotes, so that `name=Ann Lee` is one. */
-const conditions = text => text.trim().split(/\s+(?=[^\s="]+=[^"]*(?:"[^"]*"[^"]*)*$)/);
+export const conditions = text => text.trim().split(/\s+(?=[^\s="]+=[^"]*(?:"[^"]*"[^"]*)*$)/);
 
-/** A text with more conditions than the server accepts is a pasted error. */
-const searchTerms = text => (conditions(text).length > MAX_TERMS ? [text] : conditions(text));
+/** The selected status or group, or else the one that the server applies. */
+export function statusOf({ stands, search = "", uniqueKey, state }) {
+  return stands || (uniqueKey || (search.trim() && !state) ? "live and archived" : "live");
+}
 
 /** The URL parameters that search the metadata for `KEY=VALUE` or a value. */
 export function metadataQuery(text) {
@@ -33,11 +34,11 @@ export function metadataQuery(text) {
 
 /** Converts the URL's query to a list request. A metadata value without a key matches any key. */
 export function listOf({ search = "", queue, state, worker, run, uniqueKey, stands = "", function: handler, key, value = "", error, args, payload, cause, from, before }) {
-  const flags = GROUPS.get(stands)?.[1] ?? { statuses: [stands] };
+  const flags = GROUPS.get(stands)?.[1] ?? (stands && { statuses: [stands] });
   const metadata = { ...(key && { [key]: value }), ...(handler && { function: handler }) };
   const times = { ...(from && { updatedFrom: fromFieldValue(from) }), ...(before && { updatedBefore: fromFieldValue(before) }) };
   const filter = { queue, currentState: state, worker, run, uniqueKey, metadata, ...flags, ...times };
-  return { filter, search: search.trim() ? searchTerms(search) : undefined, arguments: args ? conditions(args) : undefined, errorPart: error || undefined, payloadPart: payload || undefined, cause: cause === NO_ERROR ? "" : cause || undefined, metadataValue: (!key && value) || undefined };
+  return { filter, query: search.trim() || undefined, arguments: args ? conditions(args) : undefined, errorPart: error || undefined, payloadPart: payload || undefined, cause: cause === NO_ERROR ? "" : cause || undefined, metadataValue: (!key && value) || undefined };
 }
 
 /** Whether the query selects tasks by more than their queue and status. */
@@ -62,13 +63,19 @@ export function applyFilters(main, status) {
   form.requestSubmit();
 }
 
-export function Filter({ query, tasks, onTyped }) {
+export function Filter({ query, tasks, onTyped, onRepeated }) {
   const some = (name, label) => html`<${AutocompleteField} key=${name} name=${name} label=${label} value=${query[name] ?? ""} tasks=${tasks} />`;
   const field = (name, label, more) => html`<label key=${name + isUtc()}>${label}<input name=${name} autocapitalize="none" spellcheck=${false} defaultValue=${shown(name, query[name])} ...${more} /></label>`;
   const isPhone = useIsPhone();
   const hasStates = query.state || tasks.some(listed => listed.hasCustomState);
   const used = [...MORE_FILTERS, "order"].filter(name => query[name]).length;
-  const show = event => { event.preventDefault(); onTyped(false); location.hash = addressOf(event.target, query); };
+  const show = event => {
+    event.preventDefault();
+    onTyped(false);
+    const address = addressOf(event.target, query);
+    if (address === location.hash) onRepeated();
+    else location.hash = address;
+  };
   return html`<form class="row card filters" role="search" aria-label="Tasks" onSubmit=${show} onInput=${() => onTyped(true)}>
     ${field("search", "Search tasks", { type: "search", placeholder: "Id, unique key, function, argument or error" })}${some("queue", "Queue")}
     <input type="hidden" name="stands" value=${query.stands ?? ""} /><button class="primary">Search</button>

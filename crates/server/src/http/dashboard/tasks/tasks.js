@@ -8,8 +8,9 @@ import { usePages } from "../core/navigation.js";
 import { findByIdOrKey } from "../core/search.js";
 import { argumentsOf } from "./arguments.js";
 import { REQUEUES, confirmBulk, confirmRequeue } from "./bulk.js";
-import { Filter, listOf, metadataQuery } from "./filter.js";
+import { Filter, listOf, metadataQuery, statusOf } from "./filter.js";
 import { SubmitTask } from "./forms.js";
+import { ScanProgress, useScan } from "./scan.js";
 import { FINISHED } from "./status.js";
 import { StatusTabs } from "./status-tabs.js";
 import { Move, Reschedule } from "./updates.js";
@@ -47,8 +48,17 @@ function UnlistedMatches({ text, tasks }) {
   return unlisted.length > 0 && html`<p>Other tasks with this id or unique key: ${unlisted.map((uuid, at) => html`${at > 0 && ", "}<${TaskLink} uuid=${uuid} />`)}</p>`;
 }
 
+function NoMatches({ query, isFirstPage }) {
+  if (!isFirstPage) return html`<p class="soft">No more matching tasks.</p>`;
+  const all = link("tasks", "", { ...query, stands: "live and archived" });
+  return html`<p class="soft">No matching tasks.
+    ${!query.search && " Names must match exactly and are case-sensitive."}
+    ${/\d/.test(query.search ?? "") && " To find a part of a number, enclose it in asterisks, as in *471*."}
+    ${statusOf(query) === "live" && query.order !== "due" && html` <a href=${all}>Include finished tasks</a>`}</p>`;
+}
+
 export function Tasks({ query, may }) {
-  const [page, pages] = usePages();
+  const [page, pages, showFirstPage] = usePages();
   const [chosen, setChosen] = useState(new Set());
   const [priority, setPriority] = useState("");
   const [revision, setRevision] = useState(0);
@@ -56,21 +66,27 @@ export function Tasks({ query, may }) {
   const [{ isTyped, turn }, setTyped] = useState({ turn: 0 });
   const asked = listOf(query);
   const order = { order: query.order === "due" ? "due_time" : "submit_time", newestFirst: !["oldest first", "due"].includes(query.order) };
-  const list = usePolled(() => call("ListTasks", { ...asked, ...order, withPayload: true, maxPayloadBytes: MAX_PAYLOAD_BYTES, pageToken: page }), [JSON.stringify(asked), query.order, page], 5000);
+  const list = useScan({ ...asked, ...order, withPayload: true, maxPayloadBytes: MAX_PAYLOAD_BYTES }, page);
+  const restart = () => { showFirstPage(); list.restart(); };
   const tasks = list.data?.tasks ?? [];
   // Sorting by due time also filters the list.
   const due = query.order === "due" && { statuses: ["scheduled", "retrying"].filter(status => asked.filter.statuses?.includes(status) ?? true) };
-  const target = chosen.size ? { filter: { uuids: [...chosen], ...(query.queue && { queue: query.queue }) } } : { ...asked, filter: { ...asked.filter, ...due } };
+  const target = chosen.size ? { filter: { uuids: [...chosen], ...(query.queue && { queue: query.queue }) } } : { ...asked, filter: { ...asked.filter, ...due, isArchived: false } };
   const again = () => { setChosen(new Set()); setRevision(before => before + 1); list.again(); };
   const choose = uuid => setChosen(before => { const after = new Set(before); return after.delete(uuid) ? after : after.add(uuid); });
   const ask = (what, method, how) => confirmBulk(target, what, "", method, how);
   // Edited filters have no effect until they are applied, so a bulk operation would affect other tasks than the form suggests.
   const hasUnappliedFilters = isTyped && !chosen.size;
-  const total = !page && !list.data?.nextPageToken && tasks.length > 1 ? `${count(tasks.length)} ` : "";
+  const isComplete = !page && !list.data?.nextPageToken && tasks.length > 1;
+  // Bulk operations omit the finished tasks that a search has found.
+  const omitsFinished = !query.stands && tasks.some(listed => listed.isArchived);
+  const total = omitsFinished ? "live " : isComplete ? `${count(tasks.length)} ` : "";
   const hasFinished = query.stands?.includes("archived") || FINISHED.includes(query.stands);
   const isReadOnly = !may("operate") || hasFinished || hasUnappliedFilters || target.filter.statuses?.length === 0;
+  const onTyped = isTyped => setTyped(before => ({ isTyped, turn: before.turn + !isTyped }));
+  const showsProgress = (asked.query || list.hasSkipped) && !list.error;
   return html`<div class="title"><h2>Tasks</h2><${SubmitTask} queue=${query.queue} may=${may} /></div>
-    <${Filter} key=${turn} query=${query} tasks=${tasks} onTyped=${isTyped => setTyped(before => ({ isTyped, turn: before.turn + !isTyped }))} />
+    <${Filter} key=${turn} query=${query} tasks=${tasks} onTyped=${onTyped} onRepeated=${restart} />
     <${StatusTabs} query=${query} revision=${revision} isTyped=${isTyped} />
     <${ErrorBanner} error=${list.error} />
     <${CollapsedOnPhone} summary=${`Actions for ${chosen.size ? `${chosen.size} selected` : `all ${total}matching tasks`}`}><div class="row"><span class="soft">${chosen.size ? `${chosen.size} selected` : hasUnappliedFilters ? "Apply the filters first" : `All ${total}matching`}:</span>
@@ -79,13 +95,14 @@ export function Tasks({ query, may }) {
       ${[Reschedule, Move].map(Update => html`<${Update} list=${target} disabled=${isReadOnly} done=${again} />`)}
       <label class="inline">Priority<input type="number" value=${priority} onKeyDown=${onEnter} onInput=${event => setPriority(event.target.value)} /></label>
       <${ActionButton} disabled=${isReadOnly || priority === ""} ask=${ask(`Set the priority to ${priority} for`, "UpdateTasks", { priority })} done=${again}>Set priority</${ActionButton}>
-      ${query.stands === "live and archived" && may("operate") && html`<a href=${link("tasks", "", { ...query, stands: "" })}>Show only live tasks to change them</a>`}</div></${CollapsedOnPhone}>
+      ${query.stands === "live and archived" && may("operate") && html`<a href=${link("tasks", "", { ...query, stands: "live" })}>Show only live tasks to change them</a>`}</div></${CollapsedOnPhone}>
+    ${showsProgress && html`<${ScanProgress} scan=${list} onRestart=${restart}
+      newestFirst=${order.newestFirst} isFirstPage=${!page} />`}
     ${query.args?.trim() && !query.key && !query.value && html`<${MetadataMatches} query=${query} />`}
-    ${asked.search && list.data && html`<${UnlistedMatches} text=${query.search.trim()} tasks=${tasks} />`}
-    ${list.data?.notes?.map(note => html`<p class="warning" role="note">${sentence(note)}</p>`)}
+    ${asked.query && (list.data || list.hasSkipped) && html`<${UnlistedMatches} text=${query.search.trim()} tasks=${tasks} />`}
+    ${list.total.notes.map(note => html`<p class="warning" role="note">${sentence(note)}</p>`)}
     <${Table} label="Tasks" of=${list.of} titles=${["", "Task and key", "Queue", "Function and metadata", "Status and worker", "#Priority", "#Attempts", "#Run time", "Submitted", "Arguments and last error"]}>
       ${tasks.map(listed => html`<${Row} key=${listed.task.uuid} listed=${listed} isChosen=${chosen.has(listed.task.uuid)} choose=${() => choose(listed.task.uuid)} />`)}</${Table}>
-    ${list.data && !tasks.length && html`<p class="soft">${list.data.nextPageToken ? "No matches among the tasks searched so far." : `No matching tasks.${query.search ? "" : " Names must match exactly and are case-sensitive."}`}
-      ${!query.stands && !query.uniqueKey && query.order !== "due" && html` <a href=${link("tasks", "", { ...query, stands: "live and archived" })}>Include finished tasks</a>`}</p>`}
+    ${list.data && !tasks.length && html`<${NoMatches} query=${query} isFirstPage=${!page} />`}
     ${pages(list.data?.nextPageToken)}`;
 }
