@@ -21,6 +21,10 @@ jobs:
         with:
           # The upgrade test installs the chart of an earlier commit.
           fetch-depth: 0
+      - uses: actions/setup-python@v6
+        with:
+          # The pinned grpcio-tools and numpy have no wheels for later versions.
+          python-version: "3.13"
       - uses: azure/setup-helm@v5
         with:
           version: v4.2.0
