@@ -40,7 +40,12 @@ pub async fn apply_change(
         Some(Change::Replace(replace)) => self::replace(node, replace, requester).await?,
         Some(Change::TransferLeader(to)) => {
             let to = (to != 0).then_some(to);
-            node.raft.transfer_leader(to, TRANSFER_TIMEOUT).await?;
+            let elected = node.raft.transfer_leader(to, TRANSFER_TIMEOUT).await?.id();
+            if let Some(to) = to.filter(|to| *to != elected) {
+                return Err(rejected(format!(
+                    "node {elected} became the leader instead of node {to}; retry when `corndogs cluster status` shows no lag for node {to}"
+                )));
+            }
         }
         Some(Change::SetClock(set)) => clock = Some(clock_skew::set_cluster_time(node, set).await?),
         None => return Err(rejected("change: is required".into())),
