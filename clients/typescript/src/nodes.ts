@@ -274,7 +274,7 @@ export class Nodes implements Caller {
     if (now - this.#silentSince >= NEWS_MS && now - (this.#saidAt ?? -Infinity) >= REMIND_MS) {
       this.#saidAt = now;
       const at = addresses.join(", ");
-      let what = `cannot reach a server at ${at} (start one with \`corndogs run\`)`;
+      let what = `cannot reach a server at ${at} (start one with \`corndogs run\`, or check the TLS settings)`;
       if (isRejection(why.code)) what = `the server at ${at} rejected this client`;
       else if (why.reason === "disk_full") what = `the server at ${at} is out of disk space`;
       else if (retryDelayOf(why)) what = `the gateway at ${at} is throttling requests`;

@@ -16,6 +16,8 @@ _REMIND_S = 300.0
 # The same threshold if the error gives no reason, since a later try may provide one.
 _LONG_SILENCE_S = 10.0
 _HTTP_STATUS = re.compile(r"status:? [45]\d\d")
+_START_HINT = "start one with `corndogs run`"
+_TLS_HINT = "if it uses TLS, pass its CA certificate in CORNDOGS_TLS_CA for an App, or in `credentials` for a Client"
 
 
 class OutageLog:
@@ -50,9 +52,8 @@ class OutageLog:
         elif _HTTP_STATUS.search(why):
             log.warning("cannot reach a server through the gateway at %s; retrying: %s", self._addresses, why)
         else:
-            log.warning(
-                "cannot reach a server at %s (start one with `corndogs run`); retrying: %s", self._addresses, why
-            )
+            hint = _START_HINT if "refused" in why.lower() else _TLS_HINT
+            log.warning("cannot reach a server at %s (%s); retrying: %s", self._addresses, hint, why)
 
     def record_recovery(self, address: str) -> None:
         """Records that a node responded."""

@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
+import trustme
 from driving import address, drive, states, until
 from servers import PATIENCE, is_ready
 
@@ -70,3 +71,15 @@ def test_what_a_worker_says(server, worker):
     assert worker.process.wait(PATIENCE) == 0
     said = worker.log.read_text(encoding="utf-8")
     assert said.count("cannot reach a server") == 1, said
+
+
+def test_worker_without_the_ca_is_told_about_tls(start, tmp_path):
+    pem = tmp_path / "tls.pem"
+    trustme.CA().issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(pem)
+    worker = Process(start(f"--tls-cert={pem}", f"--tls-key={pem}"), tmp_path / "stderr")
+    try:
+        worker.wait_for("cannot reach a server.*CORNDOGS_TLS_CA")
+        assert "corndogs run" not in worker.log.read_text(encoding="utf-8")
+    finally:
+        worker.process.kill()
+        worker.process.wait()
