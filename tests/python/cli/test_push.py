@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 import trustme
 from document_reader import blocks
-from servers import BINARY, PATIENCE, Server, environment, free_ports
+from servers import BINARY, PATIENCE, Server, ServerClock, environment, free_ports
 from standardwebhooks import Webhook
 from test_cli import USAGE, Cli
 from test_limits import until
@@ -217,6 +217,18 @@ def test_nothing_is_claimed_while_the_endpoint_is_down(push: Push) -> None:
     for _ in range(2):
         push.next().respond()
     assert [push.wait_for(uuid, "completed")["task"]["attempt"] for uuid in (refused, untouched)] == [2, 1]
+
+
+def test_backlog_names_the_unreachable_endpoint_unless_the_queue_is_paused(start: Callable[..., Server], clock: ServerClock) -> None:
+    with contextlib.ExitStack() as stack:
+        push = Push(start(clock=clock), stack)
+        push.submit()
+        push.work()
+        until(lambda: push.cli.json("worker", "list")["workers"])
+        clock.advance(120)
+        until(lambda: "endpoint is reachable" in json.dumps(push.cli.json("overview")["incidents"]))
+        push.cli.run("queue", "pause", "q")
+        assert "endpoint" not in json.dumps(push.cli.json("overview")["incidents"])
 
 
 def test_request_is_resent_if_an_idle_connection_closes(push: Push) -> None:

@@ -32,6 +32,8 @@ pub struct QueueWorkers {
     pub connected: u64,
     /// How many of them have no free slot. A worker that doesn't report its slots is assumed to have one.
     pub busy: u64,
+    /// How many of them are `corndogs work --post`, and have no task.
+    pub idle_push: u64,
     /// Their slots that abandoned handlers occupy.
     pub abandoned_slots: u64,
     /// The states that they claim from.
@@ -164,6 +166,7 @@ impl Roster {
                 worker.running + worker.abandoned_slots >= worker.slots.max(1)
                     || worker.status == DRAINING,
             );
+            sum.idle_push += u64::from(worker.running == 0 && worker.client.ends_with("+push"));
             sum.abandoned_slots += worker.abandoned_slots.unsigned_abs();
             sum.states.extend(worker.states.iter().cloned());
             let mut tasks = worker

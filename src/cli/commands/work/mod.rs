@@ -130,8 +130,8 @@ impl RunWorker {
         })?;
         make_output_nonblocking()?;
         let (claim, address) = (self.claim_request()?, self.client.addresses()?.join(","));
-        let session = Session::new(self.client, claim.clone(), self.jobs.into())?;
         let push = self.push.load(self.time_limit)?;
+        let session = Session::new(self.client, claim.clone(), self.jobs.into(), push.is_some())?;
         let queues: Vec<&str> = claim_queues(&claim).collect();
         print_note(&format!(
             "{} is waiting for tasks in {}",

@@ -141,7 +141,9 @@ impl DelayContext<'_> {
                     format_count(blockers.holds, "hung handler")
                 ));
             }
-            facts.extend([self.describe_workers(queue), describe_limits(queue)]);
+            let limits = describe_limits(queue);
+            let is_unexplained = facts.iter().all(String::is_empty);
+            facts.extend([self.describe_workers(queue, is_unexplained), limits]);
         }
         facts.extend(blockers.moved_by_timeout.as_ref().map(|(from, to)| {
             format!(
@@ -174,7 +176,7 @@ impl DelayContext<'_> {
         }
     }
 
-    fn describe_workers(&self, queue: &QueueSummary) -> String {
+    fn describe_workers(&self, queue: &QueueSummary, is_unexplained: bool) -> String {
         let Some(workers) = self.roster.queues.get(&*queue.name) else {
             return self.describe_absence(&queue.name);
         };
@@ -182,6 +184,9 @@ impl DelayContext<'_> {
         if let Some(overdue) = &workers.overdue {
             describe_overdue(overdue, self.roster.read_at)
         } else if waiting().any(|state| workers.states.contains(state)) {
+            if is_unexplained && workers.idle_push == workers.connected {
+                return "its push workers are idle, so check that their endpoint is reachable and accepts requests".to_owned();
+            }
             describe_load(workers) + &self.describe_occupant(workers)
         } else {
             let claimed = format_list(workers.states.iter().map(String::as_str), "state");

@@ -35,9 +35,12 @@ pub struct Client {
 
 impl Client {
     /// Connects on the first call, so the server need not be running yet.
-    pub fn new(flags: &ClientFlags, slots: usize) -> Result<Self, CommandError> {
+    pub fn new(flags: &ClientFlags, slots: usize, is_push: bool) -> Result<Self, CommandError> {
         let mut headers = MetadataMap::new();
-        let version = concat!("cli/", env!("CARGO_PKG_VERSION"));
+        let version = match is_push {
+            true => concat!("cli/", env!("CARGO_PKG_VERSION"), "+push"),
+            false => concat!("cli/", env!("CARGO_PKG_VERSION")),
+        };
         headers.insert("corndogs-client", MetadataValue::from_static(version));
         headers.insert("corndogs-reports", MetadataValue::from_static("handlers"));
         headers.insert("corndogs-confirms", MetadataValue::from_static("late"));

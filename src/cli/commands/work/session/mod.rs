@@ -103,9 +103,10 @@ impl Session {
         flags: ClientFlags,
         claim: GetNextTaskRequest,
         slots: usize,
+        is_push: bool,
     ) -> Result<Self, CommandError> {
         Ok(Self {
-            client: Client::new(&flags, slots)?,
+            client: Client::new(&flags, slots, is_push)?,
             flags,
             claim,
             name: clock::random_uuid().to_string(),
