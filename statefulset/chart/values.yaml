@@ -61,6 +61,7 @@ notifications:
   dashboardUrl: ""
 
 # Additional options of `corndogs run`, by name: {snapshot-every: 200000, as-original: true}.
+# `cluster-name`, which notifications and the dashboard show, defaults to NAMESPACE/RELEASE.
 options:
   log-format: json
 # Additional environment variables and arguments, as in a container spec. They override everything the chart sets. A `--config` file

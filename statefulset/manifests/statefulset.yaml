@@ -61,6 +61,8 @@ spec:
               value: "true"
             - name: CORNDOGS_AUTO_REPLACE
               value: "true"
+            - name: CORNDOGS_CLUSTER_NAME
+              value: corndogs/corndogs
             - name: CORNDOGS_LISTEN
               value: 0.0.0.0:5080
             - name: CORNDOGS_PEER_LISTEN

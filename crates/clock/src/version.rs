@@ -149,6 +149,7 @@ gates! {
     9 CANCEL_AFTER_FAILURE "After a strict cancellation, a step whose attempt has failed doesn't run again."
     9 ALIASED_KEYS "A submit replaces the payload of a task that has another name of its function."
     9 EXACT_JITTER "The default cap of a backoff adds no jitter."
+    9 RESTORED_INCIDENTS "A cluster's restore separates the incidents from those of the backed-up cluster."
 }
 
 /// Enables the test version in debug builds.

@@ -142,10 +142,16 @@ fn tunnel(url: &Uri, tcp: &HttpConnector) -> Result<Option<Tunnel<HttpConnector>
             .find(|value| !value.is_empty())
             .unwrap_or_default()
     };
-    let matcher = Matcher::builder()
-        .https(variable("HTTPS_PROXY"))
-        .no(variable("NO_PROXY"));
-    let Some(proxy) = matcher.build().intercept(url) else {
+    let through = |proxy: String| {
+        let matcher = Matcher::builder().https(proxy).no(variable("NO_PROXY"));
+        matcher.build_strict().map(|matcher| matcher.intercept(url))
+    };
+    // An invalid proxy doesn't matter for a host that is exempt from every proxy.
+    if matches!(through("http://proxy.invalid".to_owned()), Ok(None)) {
+        return Ok(None);
+    }
+    let invalid = "HTTPS_PROXY (or https_proxy) is not a valid URL; remove quotes and spaces, and percent-encode the user name and password";
+    let Some(proxy) = through(variable("HTTPS_PROXY")).map_err(|_| invalid)? else {
         return Ok(None);
     };
     if proxy.uri().scheme_str() != Some("http") {

@@ -36,7 +36,7 @@ impl SendTest {
             )
             .await?;
         let note = format!(
-            "the webhook accepted a test message from node {}",
+            "the webhook accepted a test message from node {}; check that it appears in the channel, because some services discard a message after accepting it",
             sent.node_id
         );
         Ok(CommandOutput::from_text(String::new()).with_note(&note))

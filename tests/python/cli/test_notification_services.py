@@ -12,7 +12,7 @@ import pytest
 from test_notifications import advance_until, kill_tasks, new_certificate, run, serve_webhook
 from test_on_call import Node
 
-HOSTILE = "@everyone <!channel> <users/all> <at>ann</at> `[here](https://example.com)`"
+HOSTILE = "@everyone <!channel> <users/all> <at>ann</at> `[here](https://example.com)` {{{DATE(2027-01-01T00:00:00Z)}}"
 
 
 def google_chat(body):
@@ -45,12 +45,58 @@ def test_a_flood_of_hostile_text_fits_the_service(start, clock, read):
         assert run("notifications", "test", *node.address).returncode == 0
         assert "test message" in read(webhook.accepted.popitem()[1][1])
         for letter in "abcdefghijkl":
-            kill_tasks(node, f"{letter} {HOSTILE} {'é' * 80}", 5, f"{letter * 3} {HOSTILE}")
+            kill_tasks(node, f"{letter} {HOSTILE} {'é' * 64}", 5, f"{letter * 3} {HOSTILE}")
         advance_until(clock, lambda: webhook.accepted)
         headers, body = webhook.accepted.popitem()[1]
     text = read(body)
     assert headers["content-type"].startswith("text/plain" if read is ntfy else "application/json")
-    assert "everyone" in text and not re.search(r"@everyone|<!|<users|<at>|https://example", text)
+    assert "everyone" in text and not re.search(r"@everyone|<!|<users|<at>|https://example|\{\{", text)
+    assert node.json("cluster", "status")["cluster_id"][:8] in text
+
+
+def slack(body):
+    assert json.loads(body)["cluster"]["name"] == "shop/eu_1"
+    return json.loads(body)["text"]
+
+
+@pytest.mark.parametrize("read", [slack, google_chat, discord, teams, ntfy])
+def test_message_starts_with_the_name_and_id_of_its_cluster(start, read):
+    with serve_webhook() as webhook:
+        options = ["--notify-url", webhook.url, "--notify-format", read.__name__.replace("_", "-")]
+        node = Node(start(*options, "--cluster-name", "shop/eu_1").port)
+        assert run("notifications", "test", *node.address).returncode == 0
+    digits = node.json("cluster", "status")["cluster_id"][:8]
+    assert f"shop/eu_1 ({digits})" in read(webhook.accepted.popitem()[1][1]).splitlines()[0]
+
+
+@pytest.mark.parametrize("name", ["@everyone", "a`b", "a\nb", "n" * 65])
+def test_cluster_name_cannot_be_markup(name):
+    ran = run("run", "--check", "--cluster-name", name)
+    assert ran.returncode and "must" in ran.stderr, ran
+
+
+@pytest.mark.parametrize(
+    ("service", "given", "requested"),
+    [
+        ("discord", "/api/webhooks/1/t", "/api/v10/webhooks/1/t?wait=true"),
+        ("discord", "/api/v9/webhooks/1/t?wait=false&thread_id=2", "/api/v9/webhooks/1/t?thread_id=2&wait=true"),
+        ("slack", "/api/webhooks/1/t", "/api/webhooks/1/t"),
+    ],
+)
+def test_discord_is_asked_for_delays_in_seconds_and_for_a_confirmation(start, service, given, requested):
+    with serve_webhook() as webhook:
+        node = Node(start("--notify-url", f"http://127.0.0.1:{webhook.server_port}{given}", "--notify-format", service).port)
+        assert run("notifications", "test", *node.address).returncode == 0
+    assert webhook.last_path == requested
+
+
+@pytest.mark.parametrize("proxy", ['"http://ann:sesame@{}"', "http://ann:sesame@{} ", "http://CORP\\ann:sesame@{}", "http://ann:sesame^@{}"])
+def test_invalid_proxy_is_an_error_unless_the_host_is_exempt(tmp_path, proxy):
+    variables = {"HTTPS_PROXY": proxy.format("127.0.0.1:1"), "no_proxy": "", "SSL_CERT_FILE": str(new_certificate(tmp_path)[0])}
+    check = ["run", "--check", "--notify-url", "https://127.0.0.1:1/"]
+    ran = run(*check, **variables, NO_PROXY="")
+    assert ran.returncode and "HTTPS_PROXY" in ran.stderr and "sesame" not in ran.stderr, ran
+    assert run(*check, **variables, NO_PROXY="127.0.0.1").returncode == 0
 
 
 class Tunnel(socketserver.StreamRequestHandler):
@@ -64,7 +110,7 @@ class Tunnel(socketserver.StreamRequestHandler):
                 other[source].sendall(data)
 
 
-@pytest.mark.parametrize("no_proxy", ["", "example.com, 127.0.0.1"])
+@pytest.mark.parametrize("no_proxy", ["", "example.com, 127.0.0.1", "*"])
 def test_https_proxy_is_used_unless_the_host_is_exempt(start, clock, tmp_path, no_proxy):
     certificate, key = new_certificate(tmp_path)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -22,6 +22,7 @@ SECRET = "T0KEN"
 class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         body, status = self.rfile.read(int(self.headers["content-length"])), self.server.status
+        self.server.last_path = self.path
         if status == 200:
             self.server.accepted[self.headers["corndogs-task-uuid"]] = (self.headers, body)
         self.send_response(status)
@@ -38,9 +39,11 @@ class Webhook(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url, self.status, self.accepted = f"http://127.0.0.1:{self.server_port}/{SECRET}", 200, {}
 
+    def bodies(self):
+        return [json.loads(body) for _, body in list(self.accepted.values())]
+
     def events(self):
-        bodies = [json.loads(body) for _, body in list(self.accepted.values())]
-        return [f"{one['kind']} {one['event']}" for body in bodies for one in body["incidents"]]
+        return [f"{one['kind']} {one['event']}" for body in self.bodies() for one in body["incidents"]]
 
 
 @contextlib.contextmanager
@@ -115,6 +118,7 @@ def test_message_survives_a_failover_and_a_lost_quorum_is_reported(tmp_path, clo
         advance_until(clock, lambda: "quorum resolved" in webhook.events())
         assert [one for one in webhook.events() if "node" not in one] == ["failing opened", "quorum opened", "quorum resolved"]
         assert len({json.dumps([one["id"] for one in history(Node(port))]) for port in cluster.ports}) == 1
+        assert {body["cluster"]["id"] for body in webhook.bodies()} == {node.json("cluster", "status")["cluster_id"]}
         assert b"private" not in b"".join(body for _, body in webhook.accepted.values())
         assert SECRET not in "".join(map(cluster.stderr, range(3)))
     finally:
@@ -135,6 +139,77 @@ def test_lost_quorum_is_resolved_after_its_reporter_restarts(tmp_path, clock, we
         advance_until(clock, lambda: "quorum resolved" in webhook.events())
     finally:
         cluster.stop()
+
+
+@pytest.fixture
+def troubled_backup(tmp_path, clock, webhook):
+    """A backup of a cluster that has reported a lost node and a late queue, and has a pending message about a dead task."""
+    cluster = Cluster(tmp_path, "--notify-url", webhook.url, clock=clock)
+    try:
+        leader = cluster.leader()
+        node = Node(cluster.ports[leader])
+        cluster.kill(1 if leader == 2 else 2)
+        node.submit("unserved")
+        advance_until(clock, lambda: "node" in node.incidents())
+        clock.advance(1000)
+        advance_until(clock, lambda: {"node opened", "late opened"} <= set(webhook.events()))
+        webhook.status = 500
+        kill_tasks(node, "mail", 1, "no route")
+        advance_until(clock, lambda: "webhook" in node.incidents())
+        node.run("backup", "--out", tmp_path / "backup")
+        return tmp_path / "backup", {one.get("id") for one in history(node)}, node.json("cluster", "status")["cluster_id"]
+    finally:
+        cluster.stop()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_restored_copy_reports_only_its_own_incidents(troubled_backup, start, tmp_path_factory, clock, nodes):
+    (backup, original_ids, original_cluster), home = troubled_backup, tmp_path_factory.mktemp("copy")
+    with serve_webhook() as channel, contextlib.ExitStack() as stack:
+        if nodes == 1:
+            assert run("restore", backup, "--data-dir", home / "data").returncode == 0
+            node = Node(start("--notify-url", channel.url, home=home, clock=clock).port)
+        else:
+            copy = Cluster(home, "--notify-url", channel.url, "--restore-from", backup, clock=clock)
+            stack.callback(copy.stop)
+            node = Node(copy.ports[0])
+        advance_until(clock, lambda: {"late opened", "node resolved"} & set(channel.events()))
+        node.call("CancelTasks", target={"filter": {"queue": "unserved"}})
+        advance_until(clock, lambda: "late resolved" in channel.events())
+        assert original_ids.isdisjoint(one["id"] for body in channel.bodies() for one in body["incidents"])
+        assert not [one for one in channel.events() if "node" in one]
+        assert original_cluster not in {body["cluster"]["id"] for body in channel.bodies()}
+        assert "node" in {one["kind"] for one in history(node) if one.get("until")}
+        assert node.json("overview")["dead"] == 1
+
+
+@pytest.mark.slow
+def test_restored_copy_without_a_webhook_drops_the_pending_message(troubled_backup, start, tmp_path, clock):
+    assert run("restore", troubled_backup[0], "--data-dir", tmp_path / "data").returncode == 0
+    node = Node(start(home=tmp_path, clock=clock).port)
+    advance_until(clock, lambda: "webhook" not in node.incidents())
+
+
+def test_availability_check_ignores_dead_tasks_and_fails_without_a_quorum(cluster):
+    leader = cluster.leader()
+    kill_tasks(Node(cluster.ports[leader]), "mail", 1, "no route")
+    check = ["queue", "names", "--address", ",".join(cluster.addresses)]
+    first, second = {0, 1, 2} - {leader}
+    cluster.kill(first)
+    until(lambda: run(*check).returncode == 0)
+    cluster.kill(second)
+    until(lambda: run(*check, "--deadline", "2s").returncode == FAILED)
+
+
+def test_dead_tasks_are_listed_above_minor_incidents(start, clock):
+    node = Node(start(clock=clock).port)
+    kill_tasks(node, "mail", 1, "no route")
+    clock.advance(2 * 86_400)
+    node.submit("unserved", 5)
+    clock.advance(120)
+    until(lambda: {"dead", "late"} <= set(node.incidents()))
+    assert [kind for kind in node.incidents() if kind != "failing"] == ["dead", "late"]
 
 
 def test_invalid_file_and_expiring_certificate_are_reported_until_they_are_replaced(start, clock, tmp_path, webhook):
@@ -198,7 +273,7 @@ def test_failed_schedule_is_reported_with_a_signature_to_the_url_in_a_file(start
     url.write_text(f"{webhook.url}\r\n", encoding="utf-16")
     key.write_text("whsec_" + base64.b64encode(b"k" * 32).decode())
     node = Node(start("--notify-url-file", str(url), "--notify-secret-file", str(key), clock=clock).port)
-    for webhook.status, text in [(404, "HTTP 404"), (200, "accepted")]:
+    for webhook.status, text in [(404, "HTTP 404"), (200, "accepted a test message from node 1; check that it appears in the channel")]:
         ran = run("notifications", "test", *node.address)
         assert text in ran.stderr and SECRET not in ran.stderr and (ran.returncode == 0) == (webhook.status == 200)
     node.run("schedule", "create", "nightly", "--cron", "0 3 29 2 *", "-q", "reports")

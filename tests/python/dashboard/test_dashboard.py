@@ -127,7 +127,7 @@ def test_search_and_pause_refresh(start, open_page):
         page.keyboard.press("/")
         page.keyboard.type(typed)
         page.keyboard.press("Enter")
-        expect(page).to_have_title(f"{title} · Corndogs")
+        expect(page).to_have_title(re.compile(f"^{title} · [0-9a-f]+ · Corndogs$"))
     expect(page.get_by_role("region", name="Activity")).to_be_visible()
 
     page.get_by_role("button", name="Pause refresh").click()
@@ -300,7 +300,7 @@ def test_a_task_is_found_by_its_beginning_and_by_its_metadata(start, open_page):
     for text in ["abcdef1", "8812 ü"]:
         page.goto(f"http://127.0.0.1:{server.http_port}/#/")
         # The page gets the focus when its title is set.
-        expect(page).to_have_title("Overview · Corndogs")
+        expect(page).to_have_title(re.compile("^Overview · [0-9a-f]+ · Corndogs$"))
         page.keyboard.press("/")
         page.keyboard.type(text)
         page.keyboard.press("Enter")

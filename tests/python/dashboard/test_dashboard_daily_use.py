@@ -112,7 +112,7 @@ def test_search_finds_keys_and_short_ids_and_reports_its_gaps(shop, open_page):
     page = open_page(shop)
     for text, uuid in [(f"{second[:8]}…{second[-4:]}", second), ("confirm-4711", first)]:
         search(page, text)
-        expect(page).to_have_title(f"{uuid} · Corndogs")
+        expect(page).to_have_title(re.compile(f"^{uuid} · [0-9a-f]+ · Corndogs$"))
     expect(page.get_by_text("--payload-retention 7d")).to_be_visible()
     search(page, "order 4711")
     page.get_by_role("link", name="Search payloads").click()

@@ -354,6 +354,16 @@ def test_tls_files_are_where_the_options_say():
     assert {name for name in only_peers if "TLS" in name} == {name for name in files if "PEER" in name}
 
 
+def test_cluster_is_named_after_its_release_unless_an_option_names_it():
+    variables = environment_of(documents(release="jobs", namespace="staging"))
+    assert variables["CORNDOGS_CLUSTER_NAME"] == "staging/jobs"
+    # Released images reject unknown options in this variable.
+    assert "cluster-name" not in variables["CORNDOGS_DEFAULTS"]
+    assert len(environment_of(documents(namespace="n" * 63))["CORNDOGS_CLUSTER_NAME"]) <= 64
+    named = container(documents({"options": {"cluster-name": "eu"}}))["env"]
+    assert [one["value"] for one in named if one["name"] == "CORNDOGS_CLUSTER_NAME"] == ["eu"]
+
+
 def test_webhook_comes_from_a_mounted_secret():
     docs = documents({"notifications": {"secretName": "slack", "format": "teams", "signed": True, "dashboardUrl": "https://jobs"}})
     variables = environment_of(docs)

@@ -7,7 +7,7 @@ use super::{Outcome, Rejection};
 use crate::now::Now;
 use crate::proto::durable::{IncidentHeader, RecordIncidents, StoredIncident};
 use crate::store::reserved::INCIDENTS;
-use crate::store::{StoreError, View};
+use crate::store::{Change, StoreError, View};
 
 /// The revision keeps a former leader, or a repeated proposal, from notifying twice.
 pub(super) fn step(
@@ -51,6 +51,14 @@ pub(super) fn step(
             .map(|(id, one)| document::write(view, INCIDENTS, id, &one)),
     );
     Ok((outcome, changes))
+}
+
+/// Returns the changes that store a record without a log entry, for a restore.
+///
+/// # Errors
+/// If a document is malformed.
+pub fn changes(view: &impl View, record: RecordIncidents) -> Result<Vec<Change>, StoreError> {
+    Ok(step(view, Now::default(), record)?.1)
 }
 
 /// Returns the revision, and the latest notification.

@@ -3,6 +3,7 @@
 //!
 //! Each option consists of an entry in [`OPTIONS`], and a field of [`Config`] with its default (`settings.rs`).
 
+mod cluster_name;
 mod log_format;
 mod node_id;
 mod notifications;
@@ -24,6 +25,7 @@ mod webhook_url;
 use std::collections::BTreeMap;
 use std::path::Path;
 
+pub use cluster_name::ClusterName;
 pub use options::{ConfigOption, OPTIONS};
 use origin::{CONFIG_ENV_VAR, invalid_value};
 pub use origin::{ConfigError, Origin, OverriddenValue, Setting};

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::cluster_name::ClusterName;
 use super::node_id::NodeId;
 use super::settings::{ConfigBuilder, LogFormat};
 use super::url_template::parse_url_template;
@@ -63,6 +64,7 @@ options! {
     "listen", "ADDR", "127.0.0.1:5080", "Address for client connections (gRPC and HTTP/JSON)", |d, t| parse_socket_addr(t).map(|v| d.config.listen = v);
     "admin-listen", "ADDR", "", "Separate address for cluster administration and backups, which are then not served on --listen", |d, t| parse_socket_addr(t).map(|v| d.config.admin_listen = Some(v));
     "http-listen", "ADDR", "127.0.0.1:8080", "Address for the dashboard, Prometheus metrics (/metrics) and health checks (/livez, /readyz)", |d, t| parse_socket_addr(t).map(|v| d.config.http_listen = v);
+    "cluster-name", "NAME", "", "Name of the cluster in notifications and on the dashboard, such as production. The start of the cluster's id is always shown too", |d, t| ClusterName::parse(t).map(|v| d.config.cluster_name = v);
     "notify-url", "WEBHOOK_URL", "", "Webhook that receives a message when an incident opens or resolves, such as an incoming webhook of Slack. It is never logged", |d, t| WebhookUrl::parse(t).map(|_| d.notify_url = Some(t.to_owned()));
     "notify-url-file", "FILE", "", "File with the value of --notify-url, which keeps it out of the process list; read for each message", |_, t| check_secret_path(t);
     "notify-secret-file", "FILE", "", "File with the key that signs notifications (Standard Webhooks); read for each message", |_, t| check_secret_path(t);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tracing::level_filters::LevelFilter;
 
+use super::cluster_name::ClusterName;
 use super::node_id::NodeId;
 use super::origin::{ConfigError, Origin, OverriddenValue, Setting};
 use super::webhook_url::{MessageFormat, NotifyConfig};
@@ -28,6 +29,8 @@ pub struct Config {
     pub admin_listen: Option<SocketAddr>,
     /// Where metrics, probes and the dashboard are served.
     pub http_listen: SocketAddr,
+    /// The name in notifications and on the dashboard.
+    pub cluster_name: ClusterName,
     /// Where notifications are sent.
     pub notify: Option<NotifyConfig>,
     /// The dashboard's public URL.
@@ -144,6 +147,7 @@ impl Default for Config {
             admin_listen: None,
             http_listen: SocketAddr::from(([127, 0, 0, 1], 8080)),
             notify: None,
+            cluster_name: ClusterName::default(),
             dashboard_url: None,
             logs_url: None,
             traces_url: None,

@@ -40,6 +40,23 @@ impl MessageFormat {
             _ => return Err("must be slack, teams, google-chat, discord or ntfy".to_owned()),
         })
     }
+
+    /// The URL to post to. With the one that Discord supplies, `Retry-After` is in milliseconds, and a message that was
+    /// not saved causes no error.
+    pub(crate) fn endpoint(self, url: &str) -> Result<EndpointUrl, String> {
+        if self != Self::Discord {
+            return WebhookUrl::parse(url);
+        }
+        let url = url
+            .trim()
+            .replacen("/api/webhooks/", "/api/v10/webhooks/", 1);
+        let (path, query) = url.split_once('?').unwrap_or((&url, ""));
+        let others = query
+            .split('&')
+            .filter(|pair| !pair.is_empty() && !pair.starts_with("wait="));
+        let query: Vec<_> = others.chain(["wait=true"]).collect();
+        WebhookUrl::parse(&format!("{path}?{}", query.join("&")))
+    }
 }
 
 impl NotifyConfig {

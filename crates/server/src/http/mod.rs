@@ -35,7 +35,7 @@ pub struct HttpState {
 /// The router for all endpoints.
 pub fn router(site: HttpState, config: &Config) -> Router {
     Router::new()
-        .merge(dashboard::router(config))
+        .merge(dashboard::router(config, site.node.clone()))
         .route("/metrics", get(scrape))
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use corndogs_clock::durations;
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 use super::notices::{Event, Notice};
-use crate::config::MessageFormat;
+use crate::config::{ClusterName, MessageFormat};
 use crate::proto::rfc3339;
 
 const MAX_SENTENCE_CHARS: usize = 500;
@@ -14,6 +15,26 @@ const MAX_LINES: usize = 10;
 const MAX_DETAIL_BYTES: usize = 90_000;
 const MAX_QUEUES: usize = 10;
 
+/// The cluster that writes a message, and its settings.
+#[derive(Clone, Default)]
+pub struct Sender {
+    pub cluster_id: Uuid,
+    pub cluster_name: ClusterName,
+    pub format: MessageFormat,
+    /// The dashboard's URL, without a trailing slash.
+    pub dashboard: String,
+}
+
+impl Sender {
+    fn heading(&self) -> String {
+        let label = self.cluster_name.label(self.cluster_id);
+        match self.format {
+            MessageFormat::Teams | MessageFormat::Ntfy => format!("Cluster {label}"),
+            _ => format!("Cluster `{label}`"),
+        }
+    }
+}
+
 /// One line of a message. Only `sentence` contains users' text.
 struct Line {
     title: String,
@@ -21,8 +42,9 @@ struct Line {
     url: String,
 }
 
-/// The message for one or more events. `dashboard` is a URL without a trailing slash.
-pub fn for_notices(notices: &[Notice], format: MessageFormat, dashboard: &str) -> Bytes {
+/// The message for one or more events.
+pub fn for_notices(notices: &[Notice], sender: &Sender) -> Bytes {
+    let (format, dashboard) = (sender.format, &*sender.dashboard);
     let rest = |others: &[Notice]| {
         let resolved = others
             .iter()
@@ -46,42 +68,31 @@ pub fn for_notices(notices: &[Notice], format: MessageFormat, dashboard: &str) -
         .iter()
         .take(MAX_LINES)
         .map(|one| Line::of(one, dashboard));
-    let room = max_bytes - rest(notices).render(format).len();
+    let room = max_bytes - sender.heading().len() - rest(notices).render(format).len();
     let mut lines = take_bytes(lines, room, |line| line.render(format).len() + 1);
     if let Some(others @ [_, ..]) = notices.get(lines.len()..) {
         lines.push(rest(others));
     }
     let details = notices.iter().map(|one| to_json(one, dashboard));
     let details = take_bytes(details, MAX_DETAIL_BYTES, |one| one.to_string().len());
-    body(
-        format,
-        "incidents",
-        &lines,
-        &details,
-        notices.len() - details.len(),
-    )
+    let omitted = notices.len() - details.len();
+    body(sender, "incidents", &lines, &details, omitted)
 }
 
-pub fn for_test(node_id: u64, format: MessageFormat, dashboard: &str) -> Bytes {
-    let line = Line::plain(
-        format!("This is a test message from Corndogs node {node_id}."),
-        dashboard,
-    );
-    body(format, "test", &[line], &[], 0)
+pub fn for_test(node_id: u64, sender: &Sender) -> Bytes {
+    let title = format!("This is a test message from Corndogs node {node_id}.");
+    let line = Line::plain(title, &sender.dashboard);
+    body(sender, "test", &[line], &[], 0)
 }
 
-fn body(
-    format: MessageFormat,
-    kind: &str,
-    lines: &[Line],
-    incidents: &[Value],
-    omitted: usize,
-) -> Bytes {
-    let text: Vec<_> = lines.iter().map(|line| line.render(format)).collect();
-    let text = text.join("\n");
-    let body = match format {
+fn body(sender: &Sender, kind: &str, lines: &[Line], incidents: &[Value], omitted: usize) -> Bytes {
+    let rendered = lines.iter().map(|line| line.render(sender.format));
+    let text = rendered.fold(sender.heading(), |text, line| text + "\n" + &line);
+    let body = match sender.format {
         MessageFormat::Slack => {
-            json!({"kind": kind, "text": text, "unfurl_links": false, "incidents": incidents, "omitted": omitted})
+            let cluster =
+                json!({"id": sender.cluster_id.to_string(), "name": sender.cluster_name.0});
+            json!({"kind": kind, "cluster": cluster, "text": text, "unfurl_links": false, "incidents": incidents, "omitted": omitted})
         }
         MessageFormat::GoogleChat => json!({"text": text}),
         // The flag suppresses previews of links.
@@ -89,13 +100,15 @@ fn body(
             json!({"content": text, "allowed_mentions": {"parse": []}, "flags": 4})
         }
         MessageFormat::Ntfy => return text.into(),
-        MessageFormat::Teams => adaptive_card(lines),
+        MessageFormat::Teams => adaptive_card(&sender.heading(), lines),
     };
     body.to_string().into()
 }
 
 /// Unlike a text block, a text run has no Markdown.
-fn adaptive_card(lines: &[Line]) -> Value {
+fn adaptive_card(heading: &str, lines: &[Line]) -> Value {
+    let heading =
+        json!({"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": heading}]});
     let blocks = lines.iter().map(|line| {
         let runs = json!([
             {"type": "TextRun", "text": format!("{} ", line.title), "weight": "Bolder"},
@@ -108,7 +121,7 @@ fn adaptive_card(lines: &[Line]) -> Value {
         "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
         "type": "AdaptiveCard",
         "version": "1.2",
-        "body": blocks.collect::<Vec<_>>(),
+        "body": std::iter::once(heading).chain(blocks).collect::<Vec<_>>(),
     });
     let attachment = json!({"contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": null, "content": card});
     json!({"type": "message", "attachments": [attachment]})
@@ -174,7 +187,9 @@ impl Line {
             (MessageFormat::Slack | MessageFormat::GoogleChat, true) => {
                 format!("{title} <{url}|Dashboard>")
             }
-            (MessageFormat::Slack | MessageFormat::GoogleChat, false) => {
+            // Slack and Mattermost have no common syntax for bold text.
+            (MessageFormat::Slack, false) => format!("{title} `{sentence}` <{url}|Dashboard>"),
+            (MessageFormat::GoogleChat, false) => {
                 format!("*{title}* `{sentence}` <{url}|Dashboard>")
             }
             (MessageFormat::Discord, true) => format!("{title} [Dashboard](<{url}>)"),
@@ -187,7 +202,7 @@ impl Line {
     }
 }
 
-/// Escapes text for a code span. A zero-width space interrupts the mentions and URLs that chat services find even there.
+/// Escapes text for a code span. A zero-width space interrupts the mentions, URLs and `{{DATE()}}` that services find even there.
 fn escape(text: &str, format: MessageFormat) -> String {
     let mut safe = String::new();
     for (at, c) in text.chars().enumerate() {
@@ -204,6 +219,7 @@ fn escape(text: &str, format: MessageFormat) -> String {
             '`' => safe += "'",
             '@' => safe += "@\u{200b}",
             '/' if safe.ends_with(':') => safe += "\u{200b}/",
+            '{' if safe.ends_with('{') => safe += "\u{200b}{",
             c if c.is_control() || c.is_whitespace() => safe.push(' '),
             c => safe.push(c),
         }

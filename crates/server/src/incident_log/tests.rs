@@ -207,7 +207,13 @@ fn every_format_fits_its_service_and_mentions_nobody() {
         (Discord, 2000),
         (Ntfy, 4096),
     ] {
-        let body = message::for_notices(&notices, format, &dashboard);
+        let sender = message::Sender {
+            cluster_name: crate::config::ClusterName("n".repeat(64)),
+            dashboard: dashboard.clone(),
+            format,
+            ..Default::default()
+        };
+        let body = message::for_notices(&notices, &sender);
         let text = std::str::from_utf8(&body).unwrap();
         assert!(
             text.len() <= limit
@@ -234,11 +240,11 @@ fn message_is_bounded_and_contains_no_foreign_markup() {
         },
         still_dead: 0,
     };
-    let body = message::for_notices(
-        &(0..500).map(notice).collect::<Vec<_>>(),
-        Slack,
-        "http://jobs",
-    );
+    let sender = message::Sender {
+        format: Slack,
+        ..Default::default()
+    };
+    let body = message::for_notices(&(0..500).map(notice).collect::<Vec<_>>(), &sender);
     assert!(body.len() < 100_000);
     let body: serde_json::Value = serde_json::from_slice(&body).unwrap();
     let text = body["text"].as_str().unwrap();
@@ -247,7 +253,7 @@ fn message_is_bounded_and_contains_no_foreign_markup() {
         "{text}"
     );
     assert!(text.starts_with(
-        "*Incident since 1970-01-01 00:00 UTC:* `' &lt;!channel&gt; @\u{200b}here &lt;http:\u{200b}//a|b&gt; &amp; ä"
+        "Cluster `00000000`\nIncident since 1970-01-01 00:00 UTC: `' &lt;!channel&gt; @\u{200b}here &lt;http:\u{200b}//a|b&gt; &amp; ä"
     ));
     assert_eq!(
         body["omitted"],

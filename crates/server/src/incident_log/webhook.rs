@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use corndogs_push::{Delivery, Endpoint, EndpointSettings, EndpointUrl};
 
+use super::message::Sender;
 use crate::blocking;
 use crate::config::{Config, MessageFormat, NotifyConfig, WebhookUrl};
+use crate::node::Node;
 use crate::proto::v1alpha1::Task;
 use crate::reload::{FileError, content_lines};
 
@@ -14,8 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub struct Webhook {
     config: NotifyConfig,
-    /// The dashboard's URL, without a trailing slash.
-    pub dashboard: String,
+    sender: Sender,
 }
 
 #[derive(Default)]
@@ -41,17 +42,25 @@ impl Webhook {
     pub fn of(config: &Config) -> Option<Self> {
         Some(Self {
             config: config.notify.clone()?,
-            dashboard: config.dashboard_link(),
+            sender: Sender {
+                cluster_name: config.cluster_name.clone(),
+                dashboard: config.dashboard_link(),
+                ..Sender::default()
+            },
         })
     }
 
-    pub fn format(&self) -> MessageFormat {
-        self.config.format
+    pub fn sender(&self, node: &Node) -> Sender {
+        Sender {
+            cluster_id: node.peers().cluster_id().unwrap_or_default(),
+            format: self.config.format,
+            ..self.sender.clone()
+        }
     }
 
     /// Reads the files. Each message does this, so the secrets can be replaced without a restart.
     pub fn load(&self) -> Result<Endpoint, String> {
-        let is_text = self.format() == MessageFormat::Ntfy;
+        let is_text = self.config.format == MessageFormat::Ntfy;
         let headers = ["content-type: text/plain; charset=utf-8", "title: Corndogs"];
         let endpoint = Endpoint::new(EndpointSettings {
             url: self.url()?,
@@ -74,13 +83,14 @@ impl Webhook {
     }
 
     fn url(&self) -> Result<EndpointUrl, String> {
+        let format = self.config.format;
         let file = match &self.config.url {
-            WebhookUrl::Text(url) => return WebhookUrl::parse(url),
+            WebhookUrl::Text(url) => return format.endpoint(url),
             WebhookUrl::File(file) => file,
         };
         let text = file.read().map_err(|error| error.to_string())?;
         let url = match content_lines(&text).collect::<Vec<_>>()[..] {
-            [line] => WebhookUrl::parse(&String::from_utf8_lossy(line)),
+            [line] => format.endpoint(&String::from_utf8_lossy(line)),
             _ => Err("must contain one URL".to_owned()),
         };
         url.map_err(|reason| FileError::invalid(file, reason).to_string())

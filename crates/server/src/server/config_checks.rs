@@ -19,7 +19,7 @@ pub(super) fn check_config(config: &Config) -> Result<(), ServerError> {
     check_settings(config, is_new)?;
     match check_webhook(config) {
         Err(error) if !is_new => {
-            tracing::warn!("{error}; this node cannot send notifications until the file is fixed");
+            tracing::warn!("{error}; this node cannot send notifications until that is fixed");
             Ok(())
         }
         checked => checked,

@@ -47,7 +47,7 @@ fn format_incident(incident: &Incident) -> String {
         );
     }
     if incident.is_minor && incident.until == 0 && is_terminal() {
-        text += "; minor, so no notification is sent";
+        text += "; minor: not yet serious enough for a notification";
     }
     // Skip a sole cause that the incident's text already contains.
     let is_told =

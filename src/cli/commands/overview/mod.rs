@@ -37,8 +37,8 @@ pub struct ShowOverview {
     /// Show all incidents of the last week.
     #[arg(long)]
     history: bool,
-    /// Exit with status 1 if a task is dead, or an active incident is serious enough for a notification. For use in
-    /// monitoring systems.
+    /// Exit with status 1 if a task is dead, or an active incident is serious enough for a notification. To check
+    /// only availability, use `corndogs queue names`.
     #[arg(long, conflicts_with = "watch")]
     check: bool,
     #[command(flatten)]

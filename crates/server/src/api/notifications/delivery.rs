@@ -10,7 +10,7 @@ use crate::api::convert::failures::translate_fail;
 use crate::api::request::backend::{Backend, task_from_outcome};
 use crate::api::wire::status::to_status;
 use crate::clock;
-use crate::incident_log::{NOTIFICATION_QUEUE, SendError, Webhook, pending_message};
+use crate::incident_log::{NOTIFICATION_QUEUE, SendError, pending_message};
 use crate::proto::durable::{Submit, command::Kind};
 use crate::proto::v1alpha1::*;
 use crate::store::rows::Status as TaskStatus;
@@ -52,17 +52,16 @@ pub fn direct_task(payload: Bytes) -> Task {
     }
 }
 
-pub async fn run(backend: Arc<Backend>, webhook: Webhook) {
+pub async fn run(backend: Arc<Backend>) {
     loop {
-        if !backend.node.is_ready_leader() || !matches!(deliver(&backend, &webhook).await, Ok(true))
-        {
+        if !backend.node.is_ready_leader() || !matches!(deliver(&backend).await, Ok(true)) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
 /// Makes one attempt, and returns whether there was a task.
-async fn deliver(backend: &Backend, webhook: &Webhook) -> Result<bool, Status> {
+async fn deliver(backend: &Backend) -> Result<bool, Status> {
     let (node, translator) = (&backend.node, &backend.translator);
     let is_due = node.read_local(|view| {
         let is_paused = view
@@ -70,8 +69,10 @@ async fn deliver(backend: &Backend, webhook: &Webhook) -> Result<bool, Status> {
             .get(NOTIFICATION_QUEUE)
             .is_some_and(|it| it.settings.is_paused);
         Ok(!is_paused
-            && pending_message(view)?
-                .is_some_and(|(task, _)| task.status(false) == TaskStatus::Waiting))
+            && pending_message(view)?.is_some_and(|(task, body)| {
+                task.status(false) == TaskStatus::Waiting
+                    && (backend.webhook.is_some() || body.is_empty())
+            }))
     });
     if !is_due.map_err(to_status)? {
         return Ok(false);
@@ -87,21 +88,20 @@ async fn deliver(backend: &Backend, webhook: &Webhook) -> Result<bool, Status> {
         .await
         .map_err(to_status)?;
     node.load_payloads(&mut outcome).await.map_err(to_status)?;
-    let Some(task) = task_from_outcome(outcome)? else {
+    let Some(mut task) = task_from_outcome(outcome)? else {
         return Ok(false);
     };
     let pending = node.read_local(pending_message).map_err(to_status)?;
-    let failure = match pending.filter(|(ours, _)| ours.uuid.to_string() == task.uuid) {
-        Some((_, payload)) => {
-            let sent = webhook
-                .send(&Task {
-                    payload,
-                    ..task.clone()
-                })
-                .await;
+    let pending = pending.filter(|(ours, _)| ours.uuid.to_string() == task.uuid);
+    let failure = match (pending, &backend.webhook) {
+        (Some((_, payload)), Some(webhook)) if !payload.is_empty() => {
+            task.payload = payload;
+            let sent = webhook.send(&task).await;
             sent.err().map(|error| retry_policy(error, &task))
         }
-        None => Some((
+        // A restore has removed the body.
+        (Some(_), _) => None,
+        (None, _) => Some((
             "this task is not the server's pending notification".to_owned(),
             -1,
         )),

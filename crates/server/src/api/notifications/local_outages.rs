@@ -118,11 +118,7 @@ impl Watcher {
                     incident: entry.incident.clone(),
                     still_dead: 0,
                 };
-                delivery::direct_task(message::for_notices(
-                    &[notice],
-                    webhook.format(),
-                    &webhook.dashboard,
-                ))
+                delivery::direct_task(message::for_notices(&[notice], &webhook.sender(node)))
             });
         self.unstored = Some((entry, task.filter(|_| self.kind.prevents_writes())));
         Ok(())

@@ -23,9 +23,7 @@ pub fn start(backend: &Arc<Backend>, files: NodeFiles) {
     for kind in [Kind::Quorum, Kind::Disk, Kind::Certificate, Kind::Config] {
         background::spawn(local_outages::watch(backend.clone(), files.clone(), kind));
     }
-    if let Some(webhook) = &backend.webhook {
-        background::spawn(delivery::run(backend.clone(), webhook.clone()));
-    }
+    background::spawn(delivery::run(backend.clone()));
 }
 
 /// Handles `TestNotification`.
@@ -43,11 +41,7 @@ pub async fn send_test(
             "node {node_id} has no webhook; start all nodes with --notify-url or --notify-url-file"
         )));
     };
-    let task = delivery::direct_task(message::for_test(
-        node_id,
-        webhook.format(),
-        &webhook.dashboard,
-    ));
+    let task = delivery::direct_task(message::for_test(node_id, &webhook.sender(&backend.node)));
     match webhook.send(&task).await {
         Ok(()) => Ok((TestNotificationResponse { node_id }, 1)),
         Err(error) => Err(Status::failed_precondition(format!(

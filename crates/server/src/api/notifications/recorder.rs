@@ -76,8 +76,7 @@ async fn round(backend: &Backend, caller: &Arc<Caller>) -> Result<(), Status> {
             .map_err(to_status)?;
             let task = delivery::new_task(backend)?;
             notified.header.message_uuid = task.uuid.clone();
-            notified.header.message =
-                message::for_notices(&notices, webhook.format(), &webhook.dashboard);
+            notified.header.message = message::for_notices(&notices, &webhook.sender(node));
             match store(node, &notified, Some(task)).await {
                 Ok(()) => return Ok(()),
                 Err(status) => {

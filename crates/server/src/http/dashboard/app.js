@@ -6,7 +6,7 @@ import { clock, isUtc, sentence, showUtc, zone } from "./core/format.js";
 import { escapeControls, html } from "./core/html.js";
 import { navigate } from "./core/navigation.js";
 import { Search } from "./core/search.js";
-import { loadSettings } from "./core/settings.js";
+import { loadSettings, settings } from "./core/settings.js";
 import { onTokenShared, setAccepted, signIn, signOut, token, tokenReady } from "./core/token.js";
 import { Audit } from "./cluster/audit.js";
 import { Cluster } from "./cluster/cluster.js";
@@ -132,7 +132,7 @@ function App() {
   // The server enforces permissions; this only disables buttons that would fail.
   const may = role => roles.has("admin") || (role !== "admin" && roles.has("operate")) || roles.has(role);
   useLayoutEffect(() => {
-    document.title = `${escapeControls(name)} · Corndogs`;
+    document.title = [escapeControls(name), settings.cluster, "Corndogs"].filter(Boolean).join(" · ");
     at.main.ariaLabel = name;
     // Wait for the result of authentication: without a valid token, every further call would be rejected, too.
     if (!me.data && !me.error) return;
@@ -140,7 +140,7 @@ function App() {
       <${StaleWarning} />${me.data?.isUnguarded && html`<p class="bar">Authentication is disabled. Any client that can connect may submit and claim tasks. Enable it with --access FILE.</p>`}
       ${isUnauthenticated ? html`<${SignIn} why=${me.error.message} done=${me.again} />` : html`<${Page} ...${at} may=${may} />`}</${PageContext.Provider}>`, at.main);
   });
-  return html`<div class="masthead"><h1><a href="#/">Corndogs</a></h1><${Search} />
+  return html`<div class="masthead"><div class="brand"><h1><a href="#/">Corndogs</a></h1><p>${settings.cluster && `Cluster ${settings.cluster}`}</p></div><${Search} />
       <span class="who">${me.data?.name && `signed in as ${me.data.name} · `}${me.data && `node ${me.data.nodeId} · ${me.data.version}`}</span>
       <span class="controls"><${RefreshControls} />${token() && html`<button type="button" onClick=${signOut}>Sign out</button>`}</span></div>
     <${Navigation} page=${at.page} parent=${parent} />`;

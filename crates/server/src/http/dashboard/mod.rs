@@ -1,5 +1,7 @@
 //! The dashboard: static pages that get all their data from the HTTP/JSON API, like any other client.
 
+use std::sync::{Arc, OnceLock};
+
 use axum::Router;
 use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
@@ -7,6 +9,7 @@ use axum::routing::get;
 use serde_json::json;
 
 use crate::config::Config;
+use crate::node::Node;
 
 /// Scripts and styles are loaded only from this server, and other sites may not embed the pages in frames.
 const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
@@ -66,6 +69,7 @@ files! {
     SCRIPT "tasks/external-links.js";
     SCRIPT "tasks/filter.js";
     SCRIPT "tasks/forms.js";
+    SCRIPT "tasks/scan.js";
     SCRIPT "tasks/status.js";
     SCRIPT "tasks/status-tabs.js";
     SCRIPT "tasks/steps.js";
@@ -81,14 +85,21 @@ files! {
 }
 
 /// Serves the files, and the options that the pages use.
-pub fn router<S: Clone + Send + Sync + 'static>(config: &Config) -> Router<S> {
-    let settings = json!({
+pub fn router<S: Clone + Send + Sync + 'static>(
+    config: &Config,
+    node: Arc<OnceLock<Node>>,
+) -> Router<S> {
+    let mut settings = json!({
         "logsUrl": config.logs_url,
         "tracesUrl": config.traces_url,
         "maskFields": config.mask_fields,
     });
-    let settings = settings.to_string();
-    let settings = get(|| async { file_response(JSON, settings) });
+    let name = config.cluster_name.clone();
+    let settings = get(move || async move {
+        let cluster_id = node.get().and_then(|node| node.peers().cluster_id());
+        settings["cluster"] = cluster_id.map(|id| name.label(id)).unwrap_or(name.0).into();
+        file_response(JSON, settings.to_string())
+    });
     let router = Router::new().route("/settings.json", settings);
     FILES.iter().fold(router, |router, &(path, kind, text)| {
         router.route(path, get(move || async move { file_response(kind, text) }))

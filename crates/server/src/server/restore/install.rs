@@ -5,6 +5,7 @@ use std::{fs, io};
 
 use uuid::Uuid;
 
+use super::incidents;
 use crate::clock;
 use crate::node::remedy::os_error_hint;
 use crate::node::reserve_bytes;
@@ -284,6 +285,9 @@ fn install_backup(
         let now = state.header().now;
         state.begin_entry(now);
         for change in raise_version::changes(&*state, plan.version) {
+            state.record(change)?;
+        }
+        for change in incidents::separate(&*state, plan, last_entry_ns)? {
             state.record(change)?;
         }
         let change = lineage::set_origin(

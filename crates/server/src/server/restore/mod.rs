@@ -1,5 +1,6 @@
 //! Restores of a backup: into a new directory (`corndogs restore`), or by all members of a cluster (`--restore-from`).
 
+mod incidents;
 mod install;
 mod participant;
 mod protocol;

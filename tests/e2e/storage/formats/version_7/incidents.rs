@@ -109,6 +109,14 @@ pub async fn describe(server: &Server) -> Value {
     json!({"incidents": incidents, "written_s": now_s()})
 }
 
+/// A restore gives open incidents new ids.
+fn id_after_restore(wanted: &Value, found: &[Incident]) -> Option<String> {
+    let is_same = |it: &&Incident| {
+        wanted["kind"] == it.kind && wanted["subject"] == it.subject && wanted["since"] == it.since
+    };
+    found.iter().find(is_same).map(|it| it.id.clone())
+}
+
 pub async fn assert_are_kept(format: &Path) {
     let written = fs::read(format.join("incidents.json")).unwrap();
     let written: Value = serde_json::from_slice(&written).unwrap();
@@ -120,25 +128,32 @@ pub async fn assert_are_kept(format: &Path) {
         let server = setup.start().await;
         let mut api = server.api().await;
         let found = stored(&mut api).await;
-        for wanted in written["incidents"].as_array().unwrap() {
+        let is_restored = data.ends_with("restored");
+        for mut wanted in written["incidents"].as_array().unwrap().clone() {
             let at = format!("{}: {wanted}", data.display());
+            if is_restored && wanted["until"] == 0 {
+                wanted["id"] = json!(id_after_restore(&wanted, &found).expect(&at));
+            }
             let found = found.iter().find(|it| wanted["id"] == it.id).expect(&at);
             assert_eq!(wanted["kind"], found.kind, "{at}");
             // Other open incidents continue to change.
             if wanted["until"] != 0 || ["evicted", "lost"].contains(&&*found.kind) {
-                assert_holds(&json!(found), wanted, &at);
+                assert_holds(&json!(found), &wanted, &at);
             }
         }
 
         let pending = pending_notification(&mut api).await.unwrap();
         call!(api.client, set_queue, {"queue": NOTIFICATIONS, "paused": false});
-        let body = tokio::time::timeout(TEST_TIMEOUT, webhook.receive())
-            .await
-            .unwrap();
-        assert!(
-            found.iter().any(|it| body["incidents"][0]["id"] == it.id),
-            "{body}"
-        );
+        // A restored copy completes the original's message without sending it.
+        if !is_restored {
+            let body = tokio::time::timeout(TEST_TIMEOUT, webhook.receive())
+                .await
+                .unwrap();
+            assert!(
+                found.iter().any(|it| body["incidents"][0]["id"] == it.id),
+                "{body}"
+            );
+        }
         wait_for_state(&mut api, &pending, "completed").await;
     }
 }

@@ -46,6 +46,7 @@ function SuggestedAction({ incident, may, again }) {
     return html`<${ActionButton} run=${resume} ask=${confirmResume(queues.join(", "), () => tasks)} dismiss="Keep paused" done=${again} disabled=${!may("operate")}>Resume</${ActionButton}>`;
   }
   if (["node", "quorum", "disk", "backup", "certificate", "config"].includes(kind)) return html`<a href=${link("cluster")}>Show nodes</a>`;
+  if (kind === "denied") return show("denials", link("audit", "", { find: incident.subject }));
   const page = subjectPage(incident);
   if (page) return show(...page);
   return ["full", "late", "vanished", "hung", "webhook", "paused_function"].includes(kind) && queues.length > 0 && show("queue", link("queue", queues[0]));
@@ -80,7 +81,7 @@ function Line({ incident, ends, may, again }) {
   const onlyQueue = queues.length === 1 ? queues[0] : "";
   const places = new Map([...(quoted && !isResolved ? [[quoted, ["errors", causeLink(quoted, onlyQueue)]]] : []), ...queues.map(queue => [queue, ["queue", link("queue", queue)]]), ...(page ? [[subject, page]] : [])]);
   const end = kind === "paused" && ends.get(queues[0]);
-  const then = isResolved ? [`resolved at ${datedTime(until)}`] : [end && pausedUntil({ pausedUntil: end }).trim(), number(doneAt) && `expected to clear at ${shortTime(doneAt)}`, incident.isMinor && "minor, so no notification is sent"].filter(Boolean);
+  const then = isResolved ? [`resolved at ${datedTime(until)}`] : [end && pausedUntil({ pausedUntil: end }).trim(), number(doneAt) && `expected to clear at ${shortTime(doneAt)}`, incident.isMinor && "minor: not yet serious enough for a notification"].filter(Boolean);
   return html`<span class="since"><${Badge} status=${isResolved ? "resolved" : kind.replace("paused_function", "paused")} /> ${number(since) > 0 && html`<span>${isResolved ? "From" : "Since"} ${datedTime(since)}</span>`}</span>
     <div><p><${Sentence} text=${text} places=${places} />${then.length > 0 && html`<span class="then">; ${then.join(", ")}</span>`}</p>
       ${quoted && html`<${LastError} ...${causes[0]} />`}
