@@ -9,8 +9,9 @@ venv=$1
 # macOS's own python3 is too old, and Debian packages ensurepip separately. The pinned grpcio-tools and numpy have
 # wheels only up to Python 3.13.
 create_venv() {
-    local python
-    for python in python3.{13,12,11,10} python3 python3.{14,15}; do
+    local python preferred=python3
+    python3 -c 'import sys; sys.exit(sys.version_info >= (3, 14))' 2>/dev/null || preferred=python3.13
+    for python in "$preferred" python3.{13,12,11,10} python3 python3.{14,15}; do
         if "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null; then
             "$python" -m venv --clear "$venv"
             return
