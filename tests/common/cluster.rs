@@ -245,7 +245,11 @@ impl Cluster {
 
     /// Runs it, and panics if it fails.
     pub async fn run_command_ok(&self, asked: u64, words: &[&str]) -> CommandOutput {
-        let said = self.run_command(asked, words).await;
+        let mut said = self.run_command(asked, words).await;
+        // A target that is catching up can lose the election, and the error asks for a retry.
+        if said.stderr.contains("became the leader instead") {
+            said = self.run_command(asked, words).await;
+        }
         assert_eq!(said.code, Some(0), "corndogs cluster {words:?}: {said:?}");
         said
     }
