@@ -29,8 +29,8 @@ impl Sender {
     fn heading(&self) -> String {
         let label = self.cluster_name.label(self.cluster_id);
         match self.format {
-            MessageFormat::Teams | MessageFormat::Ntfy => format!("Cluster {label}"),
-            _ => format!("Cluster `{label}`"),
+            MessageFormat::Teams | MessageFormat::Ntfy => format!("Cluster {label}: "),
+            _ => format!("Cluster `{label}`: "),
         }
     }
 }
@@ -86,8 +86,12 @@ pub fn for_test(node_id: u64, sender: &Sender) -> Bytes {
 }
 
 fn body(sender: &Sender, kind: &str, lines: &[Line], incidents: &[Value], omitted: usize) -> Bytes {
-    let rendered = lines.iter().map(|line| line.render(sender.format));
-    let text = rendered.fold(sender.heading(), |text, line| text + "\n" + &line);
+    let rendered: Vec<_> = lines
+        .iter()
+        .map(|line| line.render(sender.format))
+        .collect();
+    // Each line is one event, and a phone may show only the first.
+    let text = sender.heading() + &rendered.join("\n");
     let body = match sender.format {
         MessageFormat::Slack => {
             let cluster =

@@ -253,7 +253,7 @@ fn message_is_bounded_and_contains_no_foreign_markup() {
         "{text}"
     );
     assert!(text.starts_with(
-        "Cluster `00000000`\nIncident since 1970-01-01 00:00 UTC: `' &lt;!channel&gt; @\u{200b}here &lt;http:\u{200b}//a|b&gt; &amp; ä"
+        "Cluster `00000000`: Incident since 1970-01-01 00:00 UTC: `' &lt;!channel&gt; @\u{200b}here &lt;http:\u{200b}//a|b&gt; &amp; ä"
     ));
     assert_eq!(
         body["omitted"],
