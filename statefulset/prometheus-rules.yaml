@@ -124,6 +124,15 @@ groups:
           summary: A namespace of records in {{ $labels.job }} is full, and rejects writes.
           runbook: >-
             Celery tasks wait to store their results. `corndogs overview` names the namespace. Raise `--max-results`, or delete records.
+      - alert: CorndogsCallerLockedOut
+        expr: sum by (namespace, job) (increase(corndogs_lockout_denials_total[6m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: An application is locked out of {{ $labels.job }}.
+          runbook: >-
+            An application that used to submit or claim tasks is being denied. `corndogs overview` names the caller and the cause, and `corndogs audit` shows its address.
+            Restore its token or role in the access file, or give it the new token. If the revocation was intended, stop the application.
       - alert: CorndogsSlowSyncs
         expr: instance:corndogs_log_fsync_seconds:p99 > 0.1
         for: 10m

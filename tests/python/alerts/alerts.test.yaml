@@ -106,6 +106,18 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="CorndogsRecordsRejected",alertstate="firing",job="c",severity="warning"}', value: 1}]
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: []}
 
+  - name: anonymous requests are denied throughout, and an application for five minutes
+    interval: 1m
+    input_series:
+      - {series: 'corndogs_call_failures_total{job="c",instance="1",method="SubmitTask",code="UNAUTHENTICATED"}', values: '0+60x30'}
+      - {series: 'corndogs_lockout_denials_total{job="c",instance="1"}', values: '0x9 9+9x4 45x15'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples: [{labels: 'ALERTS{alertname="CorndogsCallerLockedOut",alertstate="firing",job="c",severity="critical"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 22m, exp_samples: []}
+
   - name: a disk stalls for one scrape
     interval: 1m
     input_series:

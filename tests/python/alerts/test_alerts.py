@@ -39,6 +39,7 @@ SIMULATED_ALERTS = {
     "CorndogsValuesLost",
     "CorndogsRecordsEvicted",
     "CorndogsRecordsRejected",
+    "CorndogsCallerLockedOut",
     "CorndogsDiskStalled",
     "CorndogsDiskRejectsSubmits",
 }

@@ -5,9 +5,10 @@ A scenario is a function that is called every half minute, with its queue and th
 
 import json
 import re
+import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import pytest
 from servers import PATIENCE, Server, ServerClock, metric
@@ -55,6 +56,7 @@ def calls(function, error):
 
 
 HEALTHY, BAD = [], []
+ROUTINE = "mailbox unavailable"
 
 
 def healthy(scenario):
@@ -335,6 +337,7 @@ def poison_task(q, minute):
 def backup_fails(q, minute):
     place = q.stage.home / "backups"
     if minute == 0:
+        shutil.rmtree(place, ignore_errors=True)
         place.touch()
         q.node.run("backup", "--to", f"{place}/", code=FAILED)
     if minute == 3:
@@ -354,11 +357,13 @@ def wait_for(holds):
 class Stage:
     home: object
     webhook: object
+    options: tuple = ()
+    background: dict = field(default_factory=dict)
 
     def __enter__(self):
         self.home.mkdir()
         self.clock = ServerClock(self.home)
-        self.server = Server(self.home, "--notify-url", self.webhook.url, "--timeout-sweep", "50ms", clock=self.clock)
+        self.server = Server(self.home, "--notify-url", self.webhook.url, "--timeout-sweep", "50ms", *self.options, clock=self.clock)
         self.node = Node(self.server.port)
         while not self.checks():
             self.clock.advance(10)
@@ -373,14 +378,35 @@ class Stage:
         count = metric(self.server.http_port, "corndogs_incident_checks_total")
         return count if count > 0 else 0
 
+    def routine_work(self, queue):
+        """One task a second, in a state of its own. Every 97th fails all three attempts."""
+        lane, done = {"queue": queue, "currentState": "routine"}, self.background[queue]
+        self.background[queue] += 30
+        self.node.call("SubmitTasks", tasks=[{**lane, "maxAttempts": 3}] * 30)
+        tasks = self.node.call("GetNextTasks", next={**lane, "worker": "w2"}, maxTasks=30)["tasks"]
+        if done % 97 + 30 >= 97:
+            unlucky = tasks.pop()
+            while unlucky:
+                self.node.call("FailTask", uuid=unlucky["uuid"], message=ROUTINE)
+                unlucky = self.node.call("GetNextTask", **lane, worker="w2").get("task")
+        Queue(self, queue).complete(tasks)
+
+    def start_background(self, *queues):
+        """Returns once the first routine deaths have been reported."""
+        self.background = dict.fromkeys(queues, 0)
+        assert self.play([], 4)
+
     def play(self, scenarios, minutes):
         """Returns the lines of the messages, each with its minute."""
         queues, lines = {scenario: Queue(self, scenario.__name__) for scenario in scenarios}, []
         for half in range(int(2 * minutes)):
             for scenario, queue in queues.items():
                 scenario(queue, half / 2)
+            began = time.monotonic()
+            for queue in self.background:
+                self.routine_work(queue)
             checks = self.checks()
-            self.clock.advance(30)
+            self.clock.advance(max(10, 30 - (time.monotonic() - began)))
             wait_for(lambda: self.checks() > checks)
             wait_for(lambda: not self.node.call("ListTasks", filter={"queue": "corndogs.notifications"}).get("tasks"))
             for uuid in list(self.webhook.accepted):
@@ -401,6 +427,10 @@ def mistakes(home, scenario, wants, is_resolved, has_incident):
         lines = stage.play([scenario], wants[-1].latest + 1)
     # The other incident's own messages are not this scenario's.
     lines = [(at, line) for at, line in lines if not re.search("Resolved.*small_incident", line)]
+    return judge(scenario, lines, wants, is_resolved)
+
+
+def judge(scenario, lines, wants, is_resolved):
     found = [f"missed {want}" for want in wants if not any(want.earliest <= at <= want.latest and re.search(want.pattern, line) for at, line in lines)]
     found += ["too early"] * any(at < wants[0].earliest for at, _ in lines)
     found += ["falsely resolved"] * (not is_resolved and any(re.search("Resolved(?!.*still dead)", line) for _, line in lines))
@@ -412,7 +442,8 @@ def mistakes(home, scenario, wants, is_resolved, has_incident):
 def test_ordinary_use_sends_nothing(tmp_path):
     with serve_webhook() as webhook, Stage(tmp_path / "all", webhook) as stage:
         assert stage.play(HEALTHY, 25) == []
-        # A real worker would not leave the refilled limit unused for half a minute.
+        # A real worker would not leave the refilled limit unused. After a whole period, it cannot refill during the check.
+        stage.clock.advance(70)
         Queue(stage, "steady_rate_limit").work()
         stage.node.run("overview", "--check")
 

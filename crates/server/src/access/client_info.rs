@@ -9,6 +9,7 @@ use super::caller::Caller;
 use super::caller_limits::CallerUsage;
 use super::error::AccessDenied;
 use super::rules::AccessRules;
+use super::token;
 
 /// The client of a connection. The caller of its last call is cached, because a client presents the same credential
 /// repeatedly.
@@ -53,6 +54,8 @@ pub struct ResolvedCaller {
     pub caller: Arc<Caller>,
     /// Its current resource usage.
     pub account: Arc<CallerUsage>,
+    /// The fingerprint of its credential, if it presented one.
+    pub fingerprint: Option<u64>,
     /// The credential that it presented, and the rules that it was checked against.
     pub(super) proof: Arc<(Option<Vec<u8>>, Arc<AccessRules>)>,
 }
@@ -72,6 +75,15 @@ impl ClientInfo {
     pub fn caller_usage(&self) -> Option<Arc<CallerUsage>> {
         let known = self.known.lock();
         known.as_ref().map(|known| known.account.clone())
+    }
+
+    /// Identifies a call's token or else its certificate, without revealing it.
+    pub fn fingerprint(&self, authorization: Option<&[u8]>) -> Option<u64> {
+        let credential = authorization.or(self.names.first().map(String::as_bytes))?;
+        token::digest(credential)
+            .first_chunk()
+            .copied()
+            .map(u64::from_le_bytes)
     }
 
     /// A client on this machine, without a certificate.

@@ -118,6 +118,7 @@ impl AccessGuard {
         let found = ResolvedCaller {
             caller,
             account: self.accounts.get_or_create(owner),
+            fingerprint: visitor.fingerprint(authorization),
             proof: Arc::new((authorization.map(<[u8]>::to_vec), rules.clone())),
         };
         *known = Some(found.clone());

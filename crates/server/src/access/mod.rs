@@ -13,6 +13,7 @@ pub mod files;
 mod fuzz;
 mod guard;
 pub mod jwt;
+pub mod lockouts;
 mod roles;
 mod rules;
 pub mod rules_file;

@@ -30,11 +30,13 @@ impl MinuteCounts {
 
     /// The number of failures in the minutes that overlap a time range.
     pub fn count_between(&self, since_ns: i64, until_ns: i64) -> u64 {
-        let within = |minute: &i64| {
-            let begin_ns = minute.saturating_mul(MINUTE_NS);
-            begin_ns + MINUTE_NS > since_ns && begin_ns < until_ns
-        };
-        let counted = self.0.iter().filter(|(minute, _)| within(minute));
+        let first = self
+            .0
+            .partition_point(|(minute, _)| *minute < since_ns.div_euclid(MINUTE_NS));
+        let counted = self
+            .0
+            .range(first..)
+            .take_while(|(minute, _)| minute.saturating_mul(MINUTE_NS) < until_ns);
         counted.map(|(_, failures)| u64::from(*failures)).sum()
     }
 }

@@ -150,6 +150,8 @@ impl FailureCounter {
         let live = self.node.read_local(|view| Ok(view.counts().total()))?;
         let mut book = self.book.lock();
         entries.into_iter().for_each(|entry| book.apply(entry));
+        book.since_ns
+            .get_or_insert_with(|| self.node.clock().now().wall_ns);
         book.percent = match is_whole {
             true => 100,
             false => (counting.looked_at * 100 / live.max(1)).min(99),

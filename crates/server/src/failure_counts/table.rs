@@ -41,6 +41,8 @@ pub enum CountUpdate {
 pub struct FailureTable {
     /// The percentage of live tasks scanned.
     pub percent: u64,
+    /// When counting began. Of earlier failures, only the last one of each live task is known.
+    pub since_ns: Option<i64>,
     causes: HashMap<Name, BTreeMap<Name, CauseGroup>>,
     groups: usize,
     is_full: bool,
@@ -238,6 +240,11 @@ impl FailureTable {
     /// The causes of the last day and those of live tasks, with their queues.
     pub fn causes(&self) -> impl Iterator<Item = (&Name, &BTreeMap<Name, CauseGroup>)> {
         self.causes.iter()
+    }
+
+    /// The tasks of a cause in one queue.
+    pub fn group(&self, cause: &str, queue: &str) -> Option<&CauseGroup> {
+        self.causes.get(cause)?.get(queue)
     }
 
     /// The queues of a cause.

@@ -21,6 +21,8 @@ pub struct Entry {
     pub notify_after: Option<i64>,
     /// What it consists of now. A part that is new, or has grown tenfold, causes a further notification. Not stored.
     pub parts: Vec<Part>,
+    /// Parts that have not stopped, even if they have few or no tasks at this moment. Not stored.
+    pub lingering: Vec<Part>,
     /// Whether the next few attempts could disprove the incident, so that it is not stored yet.
     pub is_tentative: bool,
 }
@@ -56,7 +58,7 @@ impl From<Incident> for Entry {
         );
         let (queue, subject, minutes) = match &*incident.kind {
             "dead" | "lost" | "backup" => ("", "", Some(0)),
-            "schedule" | "stuck" => ("", subject, Some(0)),
+            "schedule" | "stuck" | "denied" => ("", subject, Some(0)),
             "failing" | "full" | "late" | "hung" | "poison" | "expired" | "paused"
             | "paused_function" => (queue, "", Some(1)),
             "skipped" | "retention" | "node" => ("", subject, Some(5)),

@@ -1,5 +1,6 @@
 //! Decides which incidents a notification reports, and when.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -28,6 +29,8 @@ const FLOOD_INTERVAL_NS: i64 = 5 * MINUTE_NS;
 /// A count is reported again once it has grown by this factor.
 const GROWTH_FACTOR: u64 = 10;
 const MAX_PARTS: usize = 100;
+/// Fewer newly failing tasks are no new outage, but retries of the reported one.
+const MIN_NEW_TASKS: u64 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Event {
@@ -67,25 +70,36 @@ fn has_passed(duration_ns: i64, since_ns: i64, now_ns: i64) -> bool {
     (now_ns - since_ns).abs() >= duration_ns
 }
 
-/// Marks the incidents that have been serious for long enough.
-pub fn mark_due(log: &mut IncidentLog, now_ns: i64) {
-    for one in log
-        .entries
-        .iter_mut()
-        .filter(|one| one.is_open() && one.state.notice() == NoticeState::Opened)
-    {
-        match reported_counts(one) {
-            // An earlier version has reported it.
-            None => remember(one, &one.parts.clone()),
-            // This incident can stay open for months, so a cause that has stopped must be reported when it returns.
-            Some(mut counts) if one.kind == "dead" && log.has_all_failures => {
-                counts
-                    .retain(|(digest, _)| one.parts.iter().any(|part| digest_of(part) == *digest));
-                store_counts(one, counts);
-            }
-            Some(_) => {}
+/// Forgets the reported causes that have stopped, and lowers the counts of those that have receded, so that their return
+/// is news.
+fn forget_stopped_causes(log: &mut IncidentLog) {
+    let mut problems: BTreeMap<String, BTreeMap<u64, u64>> = BTreeMap::new();
+    for one in log.entries.iter().filter(|one| one.is_open()) {
+        let current = problems.entry(one.state.key.clone()).or_default();
+        // An incident's total is no cause, and varies with each batch.
+        current.insert(digest_of(&Part::default()), u64::MAX);
+        for part in one.parts.iter().chain(&one.lingering) {
+            let tasks = current.entry(digest_of(part)).or_default();
+            *tasks = part.tasks.max(*tasks);
         }
     }
+    let is_reported = |one: &&mut Entry| one.state.notice() == NoticeState::Opened;
+    for one in log.entries.iter_mut().filter(is_reported) {
+        match (reported_counts(one), problems.get(&one.state.key)) {
+            // An earlier version has reported it.
+            (None, _) if one.is_open() => remember(one, &one.parts.clone()),
+            (Some(counts), Some(current)) if log.has_all_failures => {
+                let lower = |(digest, tasks)| Some((digest, *current.get(&digest)?.min(&tasks)));
+                store_counts(one, counts.into_iter().filter_map(lower).collect());
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Marks the incidents that have been serious for long enough.
+pub fn mark_due(log: &mut IncidentLog, now_ns: i64) {
+    forget_stopped_causes(log);
     let unclosed = log.entries.iter().filter(|one| one.awaits_notice());
     let unclosed: Vec<_> = unclosed.map(|one| one.state.key.clone()).collect();
     for one in log
@@ -168,14 +182,18 @@ fn next_event(one: &Entry, all: &[Entry], now_ns: i64) -> Option<(Event, Entry)>
     let series: Vec<_> = series.collect();
     let latest = series
         .iter()
-        .max_by_key(|other| (other.is_open(), other.until))?;
+        .max_by_key(|other| (other.is_open(), other.until, other.since))?;
+    let totals = latest.state.episodes.iter().flat_map(|it| &it.total);
+    let has_returned = latest.since > one.state.notified_ns
+        && totals.map(|it| it.first_failed).sum::<u64>() >= MIN_NEW_TASKS;
     let event = if has_settled(one, latest, &series, now_ns)
         && !all.iter().any(|other| absorbs(other, one))
     {
         Event::Resolved
     } else if one.state.notice() == NoticeState::Due {
         Event::Opened
-    } else if latest.notify_after.is_some() && news(one, &latest.parts).is_some() {
+    } else if latest.notify_after.is_some() && (has_returned || news(one, &latest.parts).is_some())
+    {
         Event::Updated
     } else {
         return None;

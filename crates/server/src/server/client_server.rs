@@ -15,6 +15,7 @@ use super::error::{ServerError, start_error};
 use super::listener::{ListenerOptions, http_builder, serve};
 use super::resource_limits::ResourceLimits;
 use super::services::Services;
+use crate::access::lockouts::Lockouts;
 use crate::access::{AccessGuard, ListenerPolicy};
 use crate::api::convert::results::ResultLimits;
 use crate::api::convert::translator::{RequestDefaults, Translator};
@@ -136,6 +137,7 @@ fn build_services(
         is_unguarded: config.is_exposed_without_auth(),
         as_original: config.as_original,
         trail: AuditTrail::new(node.clone()),
+        lockouts: Lockouts::open(files.state_dir.join("known-callers")),
         orphaned: Mutex::default(),
     });
     let asked = permits.clone();

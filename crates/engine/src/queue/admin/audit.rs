@@ -337,6 +337,21 @@ pub fn operations_between(
         .collect()
 }
 
+/// Returns the denials from `since_ns` on, newest first.
+///
+/// # Errors
+/// If a record is malformed.
+pub fn denials_since(
+    view: &dyn View,
+    since_ns: i64,
+) -> Result<Vec<(i64, AuditRecord)>, StoreError> {
+    let denials = view.documents().of_kind(REJECTIONS.0).rev();
+    denials
+        .take_while(|(name, _)| parse_timestamp(name) >= since_ns)
+        .map(|(name, value)| Ok((parse_timestamp(name), decode_record(value)?)))
+        .collect()
+}
+
 fn decode_record(value: &Bytes) -> Result<AuditRecord, StoreError> {
     let damaged = |error: prost::DecodeError| StoreError::corrupt("audit", error.to_string());
     AuditRecord::decode(value.clone()).map_err(damaged)

@@ -12,27 +12,19 @@ use crate::store::stats::{Event, Resolution, StatsCell, Subject, SubjectKind, Wi
 const MINUTE_NS: i64 = 60_000_000_000;
 /// An incident has ended after this many normal minutes.
 const RECOVERY_MINUTES: u32 = 3;
-/// Unless failures outnumber successes, an incident requires this many times the baseline number of failures.
+/// Unless failures outnumber successes, an incident requires this many times the usual number of failures.
 const SPIKE_FACTOR: u64 = 10;
 /// The minimum number of failures in a spike.
 const MIN_SPIKE_FAILURES: u64 = 10;
-/// An incident continues while failures exceed this many times the baseline.
+/// An incident continues while its causes fail more than this many times as often as usual.
 const RECOVERY_FACTOR: u64 = 3;
-/// A slot is clearly healthy if it has at least this many times as many successes as failures.
-const HEALTHY_SUCCESS_RATIO: u64 = 4;
+/// A history without failures counts as one failure among its successes, but among at least this many.
+const MIN_USUAL_SUCCESSES: u64 = 30;
 /// This many failures without a success between them are not a coincidence.
 const MIN_FAILURE_STREAK: u64 = 5;
-/// The number of minutes in a day.
-const MAX_SLOTS: usize = 24 * 60;
 
-/// The episodes of queues, by kind.
-#[derive(Debug, Default)]
-pub struct Episodes {
-    /// Periods of failing attempts.
-    pub failing: Vec<Episode>,
-    /// Periods in which a full queue rejected tasks.
-    pub full: Vec<Episode>,
-}
+/// Counts the failures of an episode's own causes in the minute that starts at a time; `None` if they are unknown.
+pub type OwnFailures<'a> = &'a dyn Fn(&Episode, i64) -> Option<u64>;
 
 /// The end of the last slot with a successful attempt, in nanoseconds since 1970; 0 if there was none lately.
 #[derive(Debug, Default)]
@@ -137,55 +129,57 @@ fn retained_minutes(view: &dyn View, now_ns: i64) -> Window {
         .window(since_ns, now_ns, now_ns, Some(Resolution::Minute))
 }
 
+fn start_of(minute: u32) -> i64 {
+    i64::from(minute) * MINUTE_NS
+}
+
 fn minute_of(at_ns: i64) -> u32 {
     Resolution::Minute.slot_of(at_ns).number
 }
 
-/// Returns the current state of the `known` episodes that had not ended, and the episodes after them. Those of one
-/// queue are in chronological order.
-pub fn detect(view: &dyn View, now_ns: i64, known: &Episodes) -> Episodes {
-    let now = minute_of(now_ns.max(view.header().now.wall_ns));
-    let mut queues = slots_by_queue(view, retained_minutes(view, now_ns));
-    for open in known
-        .failing
-        .iter()
-        .chain(&known.full)
-        .filter(|one| !one.has_ended)
-    {
-        queues.entry(open.queue.as_str().into()).or_default();
-    }
-    let (failing, full) = (
-        latest_by_queue(&known.failing),
-        latest_by_queue(&known.full),
-    );
-    let mut found = Episodes::default();
-    for (queue, slots) in &queues {
-        let series = |latest| Series {
-            queue,
-            slots,
-            latest,
-            now,
-        };
-        found
-            .failing
-            .extend(series(failing.get(&**queue).copied()).failures());
-        let rejects = |slot: &EpisodeCounts| slot.rejected > 0;
-        found
-            .full
-            .extend(series(full.get(&**queue).copied()).episodes(|_, slot| rejects(slot), rejects));
-    }
-    found
+/// The recent minutes of the queues. Its methods return the current state of the `known` episodes that had not ended, and
+/// the episodes after them. Those of one queue are in chronological order.
+pub struct RecentMinutes {
+    queues: BTreeMap<Name, Slots>,
+    now: u32,
 }
 
-fn latest_by_queue(episodes: &[Episode]) -> BTreeMap<&str, &Episode> {
-    let mut latest = BTreeMap::new();
-    for one in episodes {
-        let known: &mut &Episode = latest.entry(&*one.queue).or_insert(one);
-        if one.until_ns > known.until_ns {
-            *known = one;
+impl RecentMinutes {
+    /// Copies the statistics of the queues with failures or rejections.
+    pub fn read(view: &dyn View, now_ns: i64) -> Self {
+        Self {
+            queues: slots_by_queue(view, retained_minutes(view, now_ns)),
+            now: minute_of(now_ns.max(view.header().now.wall_ns)),
         }
     }
-    latest
+
+    /// Periods of failing attempts.
+    pub fn failing(&self, known: &[Episode], own: OwnFailures) -> Vec<Episode> {
+        self.series(known)
+            .flat_map(|one| one.failures(own))
+            .collect()
+    }
+
+    /// Periods in which a full queue rejected tasks.
+    pub fn full(&self, known: &[Episode]) -> Vec<Episode> {
+        let rejections = |one: Series| one.episodes(|_, slot, _| slot.rejected > 0);
+        self.series(known).flat_map(rejections).collect()
+    }
+
+    fn series<'a>(&'a self, known: &'a [Episode]) -> impl Iterator<Item = Series<'a>> {
+        static IDLE: Slots = Slots::new();
+        let mut queues: BTreeMap<&str, _> =
+            self.queues.keys().map(|it| (&**it, Vec::new())).collect();
+        for one in known {
+            queues.entry(&one.queue).or_default().push(one);
+        }
+        queues.into_iter().map(|(queue, known)| Series {
+            queue,
+            slots: self.queues.get(queue).unwrap_or(&IDLE),
+            known,
+            now: self.now,
+        })
+    }
 }
 
 /// Returns each queue's slots with activity. Queues without failures or rejections are omitted.
@@ -214,37 +208,28 @@ fn slots_by_queue(view: &dyn View, window: Window) -> BTreeMap<Name, Slots> {
     queues
 }
 
-/// Returns the baseline number of failures per slot: the lower quartile of the slots without an incident. If enough
-/// slots (more than a quarter, or the first two) are clearly healthy, the others are ignored; otherwise an ongoing
-/// incident would raise its own baseline.
-fn baseline_failures(slots: &Slots, end: u32) -> u64 {
-    let Some((first, _)) = slots.first_key_value() else {
-        return 0;
+type Minute<'a> = (u32, &'a EpisodeCounts);
+
+/// How many times as many failures `count` finds in a minute as the `usual` ones predict, in hundredths.
+fn percent_of_usual(minute: Minute, usual: &[Minute], count: impl Fn(Minute) -> u64) -> u64 {
+    // The failures may have begun late in the preceding minute.
+    let usual = &usual[..usual.len() - usize::from(usual.len() > 1)];
+    let succeeded: u64 = usual.iter().map(|(_, slot)| slot.succeeded).sum();
+    let (failed, among) = match usual.iter().copied().map(&count).sum() {
+        0 => (1, succeeded.max(MIN_USUAL_SUCCESSES)),
+        failed => (failed, succeeded.max(1)),
     };
-    let within = |times: u64| {
-        let good = slots.values();
-        let good = good.filter(|slot| slot.failed.saturating_mul(times) <= slot.succeeded);
-        good.map(|slot| slot.failed).collect::<Vec<u64>>()
-    };
-    let mut failed = within(HEALTHY_SUCCESS_RATIO);
-    let began_well = slots
-        .values()
-        .take(2)
-        .all(|slot| slot.failed.saturating_mul(HEALTHY_SUCCESS_RATIO) < slot.succeeded);
-    if !began_well && failed.len() * HEALTHY_SUCCESS_RATIO as usize <= slots.len() {
-        failed = within(1);
-    }
-    // Slots without a row had no failures.
-    let all = usize::try_from(end.saturating_sub(*first)).unwrap_or(usize::MAX);
-    let without = all.min(MAX_SLOTS).saturating_sub(slots.len());
-    failed.resize(failed.len() + without, 0);
-    failed.sort_unstable();
-    failed.get(failed.len() / 4).copied().unwrap_or(0)
+    // The current minute is incomplete, so it counts as having at least the usual successes.
+    let successes = minute
+        .1
+        .succeeded
+        .max(succeeded / usual.len().max(1) as u64);
+    count(minute).saturating_mul(100 * among) / failed.saturating_mul(successes.max(1))
 }
 
-/// Returns the slots that can start an incident. In a mostly healthy queue, a few failures may be the only attempts of
-/// a minute, which is not an incident.
-fn anomalous_slots(slots: &Slots, usual: u64) -> BTreeSet<u32> {
+/// The minutes in which most attempts fail. In a mostly healthy queue, a few failures may be the only attempts of a
+/// minute, which is not an incident.
+fn failure_streaks(slots: &Slots) -> BTreeSet<u32> {
     let enough = if mostly_fails(&sum(slots.values())) {
         1
     } else {
@@ -252,9 +237,6 @@ fn anomalous_slots(slots: &Slots, usual: u64) -> BTreeSet<u32> {
     };
     let (mut bad, mut streak, mut failed) = (BTreeSet::new(), Vec::new(), 0);
     for (number, slot) in slots {
-        if slot.failed >= MIN_SPIKE_FAILURES.max(usual.saturating_mul(SPIKE_FACTOR)) {
-            bad.insert(*number);
-        }
         if mostly_fails(slot) {
             streak.push(*number);
             failed += slot.failed;
@@ -269,33 +251,50 @@ fn anomalous_slots(slots: &Slots, usual: u64) -> BTreeSet<u32> {
     bad
 }
 
-/// A queue's minutes, and its latest known episode of one kind.
+/// A queue's minutes, and its known episodes of one kind.
 struct Series<'a> {
     queue: &'a str,
     slots: &'a Slots,
-    latest: Option<&'a Episode>,
+    known: Vec<&'a Episode>,
     now: u32,
 }
 
-impl Series<'_> {
-    fn failures(&self) -> Vec<Episode> {
-        let usual = baseline_failures(self.slots, self.now);
-        let anomalous = anomalous_slots(self.slots, usual);
-        self.episodes(
-            |minute, _| anomalous.contains(&minute),
-            |slot| mostly_fails(slot) || slot.failed > usual.saturating_mul(RECOVERY_FACTOR),
-        )
+impl<'a> Series<'a> {
+    fn failures(&self, own: OwnFailures) -> Vec<Episode> {
+        let streaks = failure_streaks(self.slots);
+        let mut usual: Vec<Minute> = self.slots.iter().map(|(at, slot)| (*at, slot)).collect();
+        usual.retain(|(at, slot)| {
+            let covers = |one: &&Episode| (one.since_ns..one.until_ns).contains(&start_of(*at));
+            slot.failed + slot.succeeded > 0 && !self.known.iter().any(covers)
+        });
+        self.episodes(|minute, slot, open| {
+            let first = open.map_or(minute, |one| minute_of(one.since_ns));
+            let before = &usual[..usual.partition_point(|(at, _)| *at < first)];
+            let is_spike = slot.failed >= MIN_SPIKE_FAILURES
+                && !before.is_empty()
+                && percent_of_usual((minute, slot), before, |(_, it)| it.failed)
+                    >= 100 * SPIKE_FACTOR;
+            let continues = |open: &Episode| {
+                let count = |(at, it): Minute| own(open, start_of(at)).unwrap_or(it.failed);
+                count((minute, slot)) > slot.succeeded
+                    || percent_of_usual((minute, slot), before, count) > 100 * RECOVERY_FACTOR
+            };
+            let is_bad = is_spike || streaks.contains(&minute) || open.is_some_and(continues);
+            if is_bad {
+                usual.retain(|(at, _)| *at != minute);
+            }
+            is_bad
+        })
     }
 
-    /// An episode starts at a minute for which `begins` is true, and ends once `continues` has been false for several
-    /// consecutive minutes.
+    /// An episode starts with a bad minute, and ends after several others. `is_bad` also receives the open episode.
     fn episodes(
         &self,
-        begins: impl Fn(u32, &EpisodeCounts) -> bool,
-        continues: impl Fn(&EpisodeCounts) -> bool,
+        mut is_bad: impl FnMut(u32, &'a EpisodeCounts, Option<&Episode>) -> bool,
     ) -> Vec<Episode> {
-        let mut found = Vec::from_iter(self.latest.filter(|one| !one.has_ended).cloned());
-        let next = self.latest.map_or(0, |one| minute_of(one.until_ns));
+        let latest = self.known.iter().copied().max_by_key(|one| one.until_ns);
+        let mut found = Vec::from_iter(latest.filter(|one| !one.has_ended).cloned());
+        let next = latest.map_or(0, |one| minute_of(one.until_ns));
         if let (Some(open), Some(last)) =
             (found.first_mut(), self.slots.get(&next.saturating_sub(1)))
         {
@@ -304,9 +303,9 @@ impl Series<'_> {
         let is_open =
             |one: &Episode, minute: u32| minute < minute_of(one.until_ns) + RECOVERY_MINUTES;
         for (&minute, slot) in self.slots.range(next..) {
-            let since_ns = i64::from(minute) * MINUTE_NS;
+            let since_ns = start_of(minute);
             match found.last_mut().filter(|one| is_open(one, minute)) {
-                Some(open) if continues(slot) => {
+                Some(open) if is_bad(minute, slot, Some(open)) => {
                     let between = self
                         .slots
                         .range(minute_of(open.until_ns)..minute)
@@ -315,7 +314,7 @@ impl Series<'_> {
                     open.total = Some(sum(open.settled.iter().chain([slot])));
                     open.until_ns = since_ns + MINUTE_NS;
                 }
-                None if begins(minute, slot) => found.push(Episode {
+                None if is_bad(minute, slot, None) => found.push(Episode {
                     queue: self.queue.to_owned(),
                     since_ns,
                     until_ns: since_ns + MINUTE_NS,
@@ -352,10 +351,10 @@ mod tests {
         Series {
             queue: "mail",
             slots: &slots.collect(),
-            latest,
+            known: Vec::from_iter(latest),
             now,
         }
-        .failures()
+        .failures(&|_, _| None)
     }
 
     fn summary(one: &Episode) -> (u32, Option<u32>, u64) {
@@ -399,6 +398,25 @@ mod tests {
         // A smaller excess over the baseline extends the incident.
         minutes[12] = (9, 100);
         assert_eq!(detect_in_minutes(&minutes, 30), [(10, Some(13), 31)]);
+    }
+
+    #[test]
+    fn routine_failures_in_some_minutes_do_not_extend_an_episode() {
+        let mut minutes = [(3, 59), (0, 60), (3, 59)].repeat(10);
+        minutes[9..12].fill((120, 20));
+        minutes[20..22].fill((120, 20));
+        assert_eq!(
+            detect_in_minutes(&minutes, 30),
+            [(9, Some(12), 360), (20, Some(22), 240)]
+        );
+        assert_eq!(detect_in_minutes(&minutes[9..20], 11), [(0, Some(3), 360)]);
+    }
+
+    #[test]
+    fn more_traffic_with_the_usual_share_of_failures_is_no_episode() {
+        let mut minutes = [(1, 60); 20];
+        minutes[15..].fill((50, 3000));
+        assert_eq!(detect_in_minutes(&minutes, 20), []);
     }
 
     #[test]

@@ -21,7 +21,10 @@ use crate::queue::admin::audit::is_recorded;
 use crate::{background, clock, version};
 
 /// Rejections are aggregated over this interval, so that a flood of them produces only a few records.
-const REJECTION_FLUSH_INTERVAL: Duration = Duration::from_secs(5);
+const REJECTION_FLUSH_NS: u64 = 5_000_000_000;
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// A denial's subject is this prefix and a name, if it shows that this caller is locked out.
+const LOCKED_OUT_PREFIX: &str = "as ";
 /// The maximum number of distinct rejection records per flush. Further rejections are summed in one extra record.
 const MAX_PENDING_REJECTIONS: usize = 20;
 /// The maximum length of a text in a record, in bytes.
@@ -38,7 +41,7 @@ pub const NO_CHANGED_SETTINGS: &str = "{}";
 pub struct AuditTrail {
     node: Node,
     /// The cluster's wall time when this node started.
-    started_ns: i64,
+    pub started_ns: i64,
     refusals: Arc<Mutex<BTreeMap<RejectionKey, u64>>>,
 }
 
@@ -46,6 +49,7 @@ pub struct AuditTrail {
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct RejectionKey {
     caller: String,
+    locked_out: Option<String>,
     address: String,
     call: &'static str,
     code: i32,
@@ -62,11 +66,17 @@ impl AuditTrail {
         };
         let (node, refusals) = (trail.node.clone(), Arc::downgrade(&trail.refusals));
         background::spawn(async move {
+            let mut flushed_ns = node.clock().now().wall_ns;
             loop {
-                tokio::time::sleep(REJECTION_FLUSH_INTERVAL).await;
+                tokio::time::sleep(FLUSH_POLL_INTERVAL).await;
                 let Some(refusals) = refusals.upgrade() else {
                     return;
                 };
+                let now_ns = node.clock().now().wall_ns;
+                if now_ns.abs_diff(flushed_ns) < REJECTION_FLUSH_NS {
+                    continue;
+                }
+                flushed_ns = now_ns;
                 let gathered = std::mem::take(&mut *refusals.lock());
                 if !gathered.is_empty() {
                     let records = gathered
@@ -83,19 +93,29 @@ impl AuditTrail {
     pub fn record_rejection(
         &self,
         caller: Option<String>,
+        locked_out: Option<String>,
         from: Option<IpAddr>,
         call: &'static str,
         status: &Status,
     ) {
         let mut refusal = RejectionKey {
             caller: caller.unwrap_or_default(),
+            locked_out,
             address: from.map(|from| from.to_string()).unwrap_or_default(),
             call,
             code: status.code().into(),
             message: truncate_text(status.message()),
         };
         let mut refusals = self.refusals.lock();
-        if refusals.len() >= MAX_PENDING_REJECTIONS && !refusals.contains_key(&refusal) {
+        // A flood of other denials must not hide a lockout.
+        let is_new_lockout = refusal.locked_out.is_some()
+            && refusals
+                .keys()
+                .all(|it| it.locked_out != refusal.locked_out);
+        if refusals.len() >= MAX_PENDING_REJECTIONS
+            && !refusals.contains_key(&refusal)
+            && !is_new_lockout
+        {
             refusal = RejectionKey {
                 code: Code::PermissionDenied.into(),
                 message: "additional denied requests from multiple callers".to_owned(),
@@ -191,10 +211,18 @@ impl AuditContext {
     }
 }
 
+/// The caller that a denial shows to be locked out.
+pub fn locked_out_caller(denial: &durable::AuditRecord) -> Option<&str> {
+    denial.subject.strip_prefix(LOCKED_OUT_PREFIX)
+}
+
 impl RejectionKey {
     fn into_record(self, times: u64) -> durable::AuditRecord {
         durable::AuditRecord {
             caller: self.caller,
+            subject: self
+                .locked_out
+                .map_or_else(String::new, |name| format!("{LOCKED_OUT_PREFIX}{name}")),
             address: self.address,
             call: self.call.to_owned(),
             code: self.code,

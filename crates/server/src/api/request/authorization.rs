@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::audit::{AuditContext, AuditTrail};
 use super::origin::CallOrigin;
 use crate::access::caller_limits::{CallerResource, UsagePermit};
+use crate::access::lockouts::{Lockouts, TaskCall};
 use crate::access::{AccessDenied, AccessGuard, Caller, ResolvedCaller, Role, RoleScope};
 use crate::api::wire::status::to_status;
 use crate::node::Node;
@@ -47,6 +48,8 @@ pub struct Authorizer {
     pub as_original: bool,
     /// The audit trail.
     pub trail: AuditTrail,
+    /// The callers that have submitted or claimed tasks, and their denials.
+    pub lockouts: Arc<Mutex<Lockouts>>,
     /// The schedules already reported because their author has lost the submit role.
     pub orphaned: Mutex<BTreeSet<String>>,
 }
@@ -229,10 +232,8 @@ impl Authorizer {
     /// # Errors
     /// If the caller's credentials are missing or invalid.
     pub fn authenticate(&self, origin: &CallOrigin) -> Result<ResolvedCaller, AccessDenied> {
-        let given = origin.metadata.get("authorization");
         let visitor = origin.visitor.as_ref().ok_or(AccessDenied::NoToken)?;
-        self.guard
-            .authenticate(visitor, given.map(|value| value.as_bytes()))
+        self.guard.authenticate(visitor, origin.authorization())
     }
 
     /// Authenticates and authorizes a call. Denied requests are recorded in the audit trail.
@@ -251,6 +252,7 @@ impl Authorizer {
                 .account
                 .try_acquire(CallerResource::Call, &known.caller.limits)?;
             let seen = self.authorize_caller(&known.caller, request).await?;
+            self.record_acceptance(method, origin, &known);
             Ok(AuthorizedCall {
                 known,
                 seen,
@@ -285,13 +287,45 @@ impl Authorizer {
         turn.inspect_err(|why| self.record_rejection(method, origin, why))
     }
 
+    /// Only submits and claims show that a caller is an application, and not a person or an open dashboard.
+    fn task_call(
+        &self,
+        method: &str,
+        origin: &CallOrigin,
+        credential: Option<u64>,
+    ) -> Option<TaskCall> {
+        let submitted_from = match method {
+            "SubmitTask" | "SubmitTasks" | "SubmitEach" => origin.address(),
+            "GetNextTask" | "GetNextTasks" | "Work" => None,
+            _ => return None,
+        };
+        Some(TaskCall {
+            credential: credential?,
+            submitted_from,
+            at_ns: self.node.clock().now().steady_ns,
+        })
+    }
+
+    fn record_acceptance(&self, method: &str, origin: &CallOrigin, known: &ResolvedCaller) {
+        if let Some(name) = known.caller.name()
+            && let Some(call) = self.task_call(method, origin, known.fingerprint)
+        {
+            self.lockouts.lock().accept(name, call);
+        }
+    }
+
     /// Records an error in the audit trail if it is an authentication or authorization failure.
     pub fn record_rejection(&self, method: &'static str, origin: &CallOrigin, status: &Status) {
         if [Code::Unauthenticated, Code::PermissionDenied].contains(&status.code()) {
-            let known = self.authenticate(origin).ok();
-            let caller = known.and_then(|known| known.caller.full_name());
+            let caller = self.authenticate(origin).ok().map(|known| known.caller);
+            let name = caller.as_deref().and_then(Caller::name);
+            let visitor = origin.visitor.as_ref();
+            let credential = visitor.and_then(|it| it.fingerprint(origin.authorization()));
+            let call = self.task_call(method, origin, credential);
+            let locked_out = call.and_then(|call| self.lockouts.lock().deny(name, call));
+            let caller = caller.and_then(|it| it.full_name());
             self.trail
-                .record_rejection(caller, origin.address(), method, status);
+                .record_rejection(caller, locked_out, origin.address(), method, status);
         }
     }
 
@@ -306,8 +340,13 @@ impl Authorizer {
                 "schedule {schedule:?} is not submitting tasks: its author no longer has permission to submit to the queue {queue:?}"
             );
             let status = Status::permission_denied(why);
-            self.trail
-                .record_rejection(Some(author.to_owned()), None, "RunSchedule", &status);
+            self.trail.record_rejection(
+                Some(author.to_owned()),
+                None,
+                None,
+                "RunSchedule",
+                &status,
+            );
         }
         is_allowed
     }

@@ -26,6 +26,11 @@ impl CallOrigin {
         }
     }
 
+    /// The `authorization` metadata.
+    pub fn authorization(&self) -> Option<&[u8]> {
+        self.metadata.get("authorization").map(|it| it.as_bytes())
+    }
+
     /// The client's address, if known.
     pub fn address(&self) -> Option<IpAddr> {
         self.visitor.as_ref().and_then(|visitor| visitor.from)

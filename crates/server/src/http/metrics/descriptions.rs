@@ -22,6 +22,10 @@ fn describe_connections() {
 }
 
 fn describe_safeguards() {
+    describe_counter!(
+        "corndogs_lockout_denials_total",
+        "Denied submits and claims of callers that this node used to accept, and has been denying for at least a minute"
+    );
     describe_gauge!(
         "corndogs_config_reload_failed",
         "1 while a changed access file, token file, JWT key set, TLS file or cluster secret cannot be reloaded and its previous version remains in use, else 0"

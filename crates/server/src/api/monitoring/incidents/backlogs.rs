@@ -149,12 +149,11 @@ pub fn add(
             if !is_listed {
                 continue;
             }
-            if roster.is_complete() && !roster.queues.contains_key(&*queue.name) {
-                let name = "waiting without a worker".to_owned();
-                backlog.parts.push(Part {
-                    name,
-                    tasks: queue.tasks.waiting,
-                });
+            let (name, tasks) = ("waiting without a worker".to_owned(), queue.tasks.waiting);
+            if !roster.is_complete() {
+                backlog.lingering.push(Part { name, tasks });
+            } else if !roster.queues.contains_key(&*queue.name) {
+                backlog.parts.push(Part { name, tasks });
             }
         }
         incidents.push(backlog.serious_if(exceeds(1)));

@@ -8,8 +8,8 @@ use tonic::Status;
 use super::backlogs::AcceptableWaits;
 use super::failures::{self, FailureAnalysis};
 use super::{
-    backlogs, data_loss, dead_tasks, expiries, failing_tasks, records, schedules, stalls,
-    visibility, workers,
+    backlogs, data_loss, dead_tasks, episode_causes, expiries, failing_tasks, lockouts, records,
+    schedules, stalls, visibility, workers,
 };
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::formatting;
@@ -23,7 +23,7 @@ use crate::now::Now;
 use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::Incident;
 use crate::queue::base::payloads::{self, PayloadBudget};
-use crate::queue::read::incidents::{self, Episodes, LastSuccesses};
+use crate::queue::read::incidents::{LastSuccesses, RecentMinutes};
 use crate::queue::read::overview::{OverviewSnapshot, QueueSelection};
 use crate::queue::read::{functions, stuck};
 use crate::store::rows::{Name, Task, is_reply_queue};
@@ -108,29 +108,18 @@ impl Detector<'_> {
 
     async fn observe(&self) -> Result<(Vec<Entry>, u64), Status> {
         let (now_ns, sees) = (self.now.wall_ns, |queue: &str| self.sees(queue));
-        let stored = |kind: &str| {
-            let entries = self.stored.iter().filter(|one| one.kind == kind);
-            entries.flat_map(|one| one.state.episodes.clone()).collect()
-        };
-        let known = Episodes {
-            failing: stored("failing"),
-            full: stored("full"),
-        };
-        let mut episodes = self
-            .read(|view| Ok(incidents::detect(view, now_ns, &known)))
-            .await?;
-        episodes.failing.retain(|one| sees(&one.queue));
-        episodes.full.retain(|one| sees(&one.queue));
-        let (mut found, percent) = self.failures(&episodes.failing).await?;
+        let (failing, full) = self.episodes().await?;
+        let (mut found, percent) = self.failures(&failing).await?;
         let acceptable = self
             .read(|view| Ok(AcceptableWaits::read(view, self.backend.acceptable_wait)))
             .await?;
         self.add_backlogs(&mut found, &acceptable).await?;
         let applies = |queue: &str| sees(queue) && acceptable.of(queue).is_some();
-        let mut others = self
+        let expired = self
             .read(|view| expiries::incidents(view, self.stored, &applies, now_ns))
             .await?;
-        let mut skipped = Vec::new();
+        found.extend(expired);
+        let (mut skipped, mut others) = (Vec::new(), Vec::new());
         if self.caller.has_role(READ, RoleScope::AllQueues) {
             skipped = self
                 .read(|view| schedules::skipping(view, now_ns - DAY_NS))
@@ -144,9 +133,12 @@ impl Detector<'_> {
             others.extend(archive_status::retention_incident(&archive));
             let backup = self.backend.node.last_backup();
             others.extend(backup.and_then(data_loss::backup_incident));
+            let started_ns = self.backend.permits.trail.started_ns;
+            let denied = self.read(|view| lockouts::incidents(view, started_ns, now_ns));
+            found.extend(denied.await?);
             found.extend(self.read(|view| webhook_incident(view, now_ns)).await?);
         }
-        backlogs::add_full_queues(&mut found, episodes.full, skipped);
+        backlogs::add_full_queues(&mut found, full, skipped);
         others.extend(
             self.read(|view| Ok(slowdown_incidents(view, &sees, now_ns)))
                 .await?,
@@ -166,6 +158,26 @@ impl Detector<'_> {
         found.extend(others.into_iter().map(Entry::from));
         self.add_worker_incidents(&mut found, &acceptable).await?;
         Ok((found, percent))
+    }
+
+    /// The episodes of failures, and those of full queues.
+    async fn episodes(&self) -> Result<(Vec<Episode>, Vec<Episode>), Status> {
+        let known = |kind: &str| -> Vec<_> {
+            let entries = self.stored.iter().filter(|one| one.kind == kind);
+            entries.flat_map(|one| one.state.episodes.clone()).collect()
+        };
+        let minutes = self
+            .read(|view| Ok(RecentMinutes::read(view, self.now.wall_ns)))
+            .await?;
+        let failing = self.backend.tally.read(|table| {
+            let own = |one: &Episode, at_ns| episode_causes::main_failures(one, at_ns, table);
+            minutes.failing(&known("failing"), &own)
+        });
+        let mut failing = failing.await.map_err(to_status)?;
+        let mut full = minutes.full(&known("full"));
+        failing.retain(|one| self.sees(&one.queue));
+        full.retain(|one| self.sees(&one.queue));
+        Ok((failing, full))
     }
 
     async fn add_worker_incidents(

@@ -4,12 +4,35 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use crate::failure_counts::{CauseGroup, FailureTable};
-use crate::incident_log::MINUTE_NS;
+use crate::incident_log::{DAY_NS, MINUTE_NS};
 use crate::proto::durable::{Episode, EpisodeCause};
 use crate::queue::read::incidents::sum;
 
 /// A cause with less than 1/n of the failures, where n is this number, is treated as unrelated background noise.
 const MIN_SHARE_DIVISOR: u64 = 100;
+
+/// The causes with at least a quarter of the failures of the largest one. Only they keep an incident open.
+fn main_causes(episode: &Episode) -> impl Iterator<Item = &str> {
+    let largest = episode.causes.first().map_or(0, |one| one.failures);
+    let causes = episode.causes.iter();
+    causes
+        .take_while(move |one| one.failures * 4 >= largest)
+        .map(|one| &*one.cause)
+}
+
+pub fn main_groups<'a>(
+    episode: &'a Episode,
+    table: &'a FailureTable,
+) -> impl Iterator<Item = &'a CauseGroup> {
+    main_causes(episode).filter_map(|cause| table.group(cause, &episode.queue))
+}
+
+/// The failures of the main causes in one minute, if this node has counted them.
+pub fn main_failures(episode: &Episode, minute_ns: i64, table: &FailureTable) -> Option<u64> {
+    let counts =
+        main_groups(episode, table).map(|it| it.failures_between(minute_ns, minute_ns + MINUTE_NS));
+    (!episode.causes.is_empty() && table.since_ns? <= minute_ns).then(|| counts.sum())
+}
 
 /// Updates the causes and the repeated failures of the episodes.
 pub fn update<'a>(episodes: impl Iterator<Item = &'a mut Episode>, table: &FailureTable) {
@@ -35,6 +58,14 @@ pub fn update<'a>(episodes: impl Iterator<Item = &'a mut Episode>, table: &Failu
             one.until_ns,
         ));
         count(one, queues.get(&one.queue).map_or(&[], Vec::as_slice));
+        // A lesser cause that occurred before the episode is routine. Other incidents report it if necessary.
+        let mut lesser = one.causes.split_off(main_causes(one).count());
+        lesser.retain(|it| {
+            let (since_ns, until_ns) = (one.since_ns - DAY_NS, one.since_ns - MINUTE_NS);
+            let group = table.group(&it.cause, &one.queue);
+            group.is_none_or(|group| group.failures_between(since_ns, until_ns) == 0)
+        });
+        one.causes.append(&mut lesser);
     }
 }
 

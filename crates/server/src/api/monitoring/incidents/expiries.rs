@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::api::convert::formatting::format_count;
 use crate::api::convert::responses::saturating_i64;
-use crate::incident_log::{Entry, MINUTE_NS};
+use crate::incident_log::{Entry, MINUTE_NS, Part};
 use crate::proto::v1alpha1::Incident;
 use crate::queue::read::intended_waits::IntendedWaits;
 use crate::store::rows::{Direction, Name, Status, TaskList};
@@ -19,6 +19,7 @@ const SAMPLE_SIZE: usize = 20;
 #[derive(Default)]
 struct Expiries {
     tasks: u64,
+    recent_tasks: u64,
     since_ns: i64,
     until_ns: i64,
     last_claim_ns: i64,
@@ -29,7 +30,7 @@ pub fn incidents(
     stored: &[Entry],
     applies: &dyn Fn(&str) -> bool,
     now_ns: i64,
-) -> Result<Vec<Incident>, StoreError> {
+) -> Result<Vec<Entry>, StoreError> {
     let ended = stored.iter().filter(|one| one.kind == "expired");
     let mut ends: BTreeMap<&str, i64> = BTreeMap::new();
     for (one, queue) in ended.filter_map(|one| Some((one, one.queues.first()?))) {
@@ -52,6 +53,7 @@ pub fn incidents(
                 ..Expiries::default()
             });
             (found.tasks, found.until_ns) = (found.tasks + tasks, slot.end_ns());
+            found.recent_tasks += tasks * u64::from(since_ns > now_ns - QUIET_NS);
         }
         if let Some(found) = queues
             .get_mut(&lane.queue)
@@ -69,7 +71,7 @@ pub fn incidents(
             } else {
                 ""
             };
-            incidents.push(Incident {
+            let mut entry = Entry::from(Incident {
                 kind: "expired".to_owned(),
                 text: format!(
                     "{} expired in {queue} without having started{idle}",
@@ -80,6 +82,10 @@ pub fn incidents(
                 queues: vec![queue.to_string()],
                 ..Incident::default()
             });
+            // Occasional expiries keep the incident open, and its total would hide the next outage.
+            let (name, tasks) = ("in the last ten minutes".to_owned(), found.recent_tasks);
+            entry.parts.push(Part { name, tasks });
+            incidents.push(entry);
         }
     }
     Ok(incidents)

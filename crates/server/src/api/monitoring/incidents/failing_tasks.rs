@@ -8,7 +8,7 @@ use crate::api::convert::formatting::{escape_bidi, format_count, quote};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::live_causes;
 use crate::failure_counts::{CauseGroup, FailureTable};
-use crate::incident_log::{DAY_NS, Entry, Part};
+use crate::incident_log::{DAY_NS, Entry, MINUTE_NS, Part};
 use crate::proto::v1alpha1::Incident;
 use crate::store::rows::Name;
 
@@ -41,7 +41,7 @@ pub fn incidents(
         .collect();
     let mut queues: BTreeMap<&Name, Vec<NamedGroup>> = BTreeMap::new();
     for (cause, groups) in table.causes() {
-        for (queue, group) in groups.iter().filter(|(_, group)| group.persistent > 0) {
+        for (queue, group) in groups {
             if sees(queue) && !covered.contains(&(&**cause, &**queue)) {
                 queues.entry(queue).or_default().push((cause, queue, group));
             }
@@ -49,11 +49,14 @@ pub fn incidents(
     }
     let queues = queues.into_iter();
     queues
+        .filter(|(_, groups)| groups.iter().any(|(.., group)| group.persistent > 0))
         .map(|(queue, groups)| incident(queue, groups, now_ns))
         .collect()
 }
 
 fn incident(queue: &str, mut groups: Vec<NamedGroup>, now_ns: i64) -> Entry {
+    let lingering = lingering(&groups, now_ns);
+    groups.retain(|(.., group)| group.persistent > 0);
     groups.sort_by_key(|(cause, _, group)| (Reverse(group.persistent), *cause));
     let live: Vec<_> = groups.iter().map(|(.., group)| *group).collect();
     let tasks = live.iter().map(|group| group.persistent).sum();
@@ -82,27 +85,39 @@ fn incident(queue: &str, mut groups: Vec<NamedGroup>, now_ns: i64) -> Entry {
     parts.retain(|part| !part.name.starts_with(DEAD_PART));
     Entry {
         parts,
+        lingering,
         ..Entry::from(incident)
     }
 }
 
 pub const DEAD_PART: &str = "dead with ";
+const FAILING_PART: &str = "failing with ";
+
+fn part(what: &str, (cause, queue, _): &NamedGroup, tasks: u64) -> Part {
+    let name = escape_bidi(&format!("{what}{} in {queue}", quote(cause)));
+    Part { name, tasks }
+}
+
+/// Between two failing tasks, a cause has not stopped if it has failed in the last minutes, or has left dead tasks.
+pub fn lingering(groups: &[NamedGroup], now_ns: i64) -> Vec<Part> {
+    let parts = groups.iter().filter_map(|named @ (.., group)| {
+        let failures = group.failures_between(now_ns - 3 * MINUTE_NS, i64::MAX);
+        (failures + group.dead > 0).then(|| part(FAILING_PART, named, failures))
+    });
+    parts.collect()
+}
 
 /// The failing and the dead tasks of each group, latest first. Deaths count for half a day, so that a nightly failure is
 /// reported every night.
 pub fn parts(groups: &[NamedGroup], now_ns: i64) -> Vec<Part> {
     let mut parts = Vec::new();
-    for (cause, queue, group) in groups {
-        let part = |what: &str, tasks| Part {
-            name: escape_bidi(&format!("{what}{} in {queue}", quote(cause))),
-            tasks,
-        };
+    for named @ (.., group) in groups {
         if group.dead > 0 && group.last_death_ns > now_ns - DAY_NS / 2 {
-            parts.push((group.last_death_ns, part(DEAD_PART, group.dead)));
+            parts.push((group.last_death_ns, part(DEAD_PART, named, group.dead)));
         }
         let failing = group.retried - group.requested;
         if group.persistent > 0 || failing >= MIN_SERIOUS_FAILURES {
-            parts.push((group.last_ns, part("failing with ", failing)));
+            parts.push((group.last_ns, part(FAILING_PART, named, failing)));
         }
     }
     parts.sort_by_key(|(at_ns, _)| Reverse(*at_ns));

@@ -92,19 +92,15 @@ impl FailureAnalysis<'_> {
                 name.as_str().into(),
             )))
         };
-        let groups = episode
-            .causes
-            .iter()
-            .flat_map(|one| self.table.queues_with_cause(&one.cause));
-        let mut groups = groups
-            .filter(|(queue, group)| ***queue == *episode.queue && group.task_count() > 0)
+        let mut groups = episode_causes::main_groups(episode, self.table)
+            .filter(|group| group.task_count() > 0)
             .peekable();
         episode.has_ended
             && episode.until_ns > self.now_ns - DAY_NS
             && groups.peek().is_some()
-            && groups.all(|(queue, group)| {
+            && groups.all(|group| {
                 let functions = group.values.get("function").filter(|it| !it.is_empty());
-                is_earlier(self.successes.queues.get(queue))
+                is_earlier(self.successes.queues.get(&*episode.queue))
                     || functions.is_some_and(|it| it.keys().all(has_not_succeeded))
             })
     }
@@ -132,8 +128,11 @@ impl FailureAnalysis<'_> {
         }
         let live: Vec<_> = named.iter().map(|(.., group)| *group).collect();
         let is_persistent = live.iter().any(|it| it.persistent > 0);
+        let keeps_failing =
+            |one| episode_causes::main_groups(one, self.table).any(|it| it.persistent > 0);
         // An episode that was never stored may be old, and its tasks then get their own incident.
-        if group.is_unresolved || is_persistent && group.stored.is_some() {
+        if group.is_unresolved || group.stored.is_some() && group.episodes.iter().any(keeps_failing)
+        {
             incident.until = 0;
         }
         let dead = incident
@@ -164,6 +163,7 @@ impl FailureAnalysis<'_> {
             entry.notify_after.filter(|_| is_serious)
         };
         entry.parts = failing_tasks::parts(&named, self.now_ns);
+        entry.lingering = failing_tasks::lingering(&named, self.now_ns);
         entry.is_tentative = !has_stopped
             && !is_persistent
             && total.dead == 0

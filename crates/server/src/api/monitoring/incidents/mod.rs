@@ -9,6 +9,7 @@ mod expiries;
 mod failing_tasks;
 mod failure_message;
 mod failures;
+mod lockouts;
 mod records;
 mod schedules;
 mod stalls;
@@ -32,7 +33,7 @@ const MAX_RECENT: usize = 200;
 const MAX_WITH_HISTORY: usize = 1000;
 
 /// Returns the incidents, and the percentage of live tasks scanned so far. Ongoing incidents come first, ordered by the
-/// number of affected tasks, followed by resolved ones.
+/// number of affected tasks, followed by minor and then resolved ones.
 ///
 /// # Errors
 /// If the node cannot serve the read.
@@ -85,19 +86,20 @@ fn replace_disk_incident(backend: &Backend, incidents: &mut Vec<Incident>) {
     }
 }
 
-fn rank(incident: &Incident) -> (u8, Reverse<i64>, Reverse<i64>) {
-    let since = Reverse(incident.since);
-    match (incident.until, &*incident.kind) {
-        (0, "disk" | "quorum") => (0, Reverse(i64::MAX), since),
-        (0, "retention" | "node") => (0, Reverse(i64::MAX - 1), since),
+fn rank(incident: &Incident) -> impl Ord + use<> {
+    let (group, size) = match (incident.until, &*incident.kind) {
+        (0, "disk" | "quorum") => (0, i64::MAX),
+        (0, "retention" | "node") => (0, i64::MAX - 1),
         // Dead tasks rank lower, because they were already reported or died long ago.
-        (0, "dead") => (1, Reverse(incident.tasks), since),
+        (0, "dead") => (1, incident.tasks),
         // Only one of the suspects is meant. When a deployment crashes on every task, all of them are suspects, and they
         // must not outrank the incident that names the workers.
-        (0, "poison") => (0, Reverse(0), since),
-        (0, _) => (0, Reverse(incident.tasks), since),
-        (until, _) => (2, Reverse(until), since),
-    }
+        (0, "poison") => (0, 0),
+        (0, _) => (0, incident.tasks),
+        (until, _) => (2, until),
+    };
+    let can_wait = incident.is_minor || incident.until != 0;
+    (can_wait, group, Reverse((size, incident.since)))
 }
 
 #[cfg(test)]

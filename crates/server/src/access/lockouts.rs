@@ -1,0 +1,200 @@
+//! Recognizes applications that are locked out: named callers that used to submit or claim tasks, and keep being denied.
+//! Nothing here grants access.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::{background, blocking};
+
+const MINUTE_NS: i64 = 60_000_000_000;
+/// A lockout consists of at least this many denials, over at least a minute.
+const MIN_DENIALS: u64 = 3;
+/// Denials that are further apart are unrelated if their credential was accepted in between.
+const MAX_GAP_NS: i64 = 3 * MINUTE_NS;
+/// An unknown credential can replace a caller's within this time after its last submit.
+const REPLACEMENT_NS: i64 = 10 * MINUTE_NS;
+const MAX_CALLERS: usize = 10_000;
+/// For each caller. The newest are kept.
+const MAX_CREDENTIALS: usize = 32;
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A submit or claim with a credential.
+#[derive(Clone, Copy)]
+pub struct TaskCall {
+    /// The credential's fingerprint.
+    pub credential: u64,
+    /// The client's address, if the call is a submit.
+    pub submitted_from: Option<IpAddr>,
+    /// The cluster's steady time.
+    pub at_ns: i64,
+}
+
+/// The callers whose submits or claims this node has accepted.
+#[derive(Default)]
+pub struct Lockouts {
+    callers: BTreeMap<String, History>,
+    has_changed: bool,
+}
+
+#[derive(Default)]
+struct History {
+    credentials: VecDeque<(u64, Denials)>,
+    last_submit: Option<TaskCall>,
+    /// An unknown credential with which the last submit's address has tried to submit since then.
+    replacement: Option<(u64, Denials)>,
+}
+
+#[derive(Default)]
+struct Denials {
+    count: u64,
+    first_ns: i64,
+    last_ns: i64,
+    was_accepted_since: bool,
+}
+
+impl Denials {
+    /// Counts a denial, and returns whether the denials have lasted.
+    fn add(&mut self, at_ns: i64) -> bool {
+        if self.count == 0 || self.was_accepted_since && at_ns - self.last_ns > MAX_GAP_NS {
+            (self.count, self.first_ns) = (0, at_ns);
+        }
+        (self.count, self.last_ns, self.was_accepted_since) = (self.count + 1, at_ns, false);
+        self.count >= MIN_DENIALS && at_ns - self.first_ns >= MINUTE_NS
+    }
+}
+
+impl History {
+    fn denials_of(&mut self, credential: u64) -> Option<&mut Denials> {
+        let known = self.credentials.iter_mut().find(|it| it.0 == credential);
+        known.map(|(_, denials)| denials)
+    }
+
+    fn add(&mut self, credential: u64) {
+        self.credentials
+            .push_front((credential, Denials::default()));
+        self.credentials.truncate(MAX_CREDENTIALS);
+    }
+
+    fn replacement_denials(&mut self, call: TaskCall) -> Option<&mut Denials> {
+        let last = self
+            .last_submit
+            .filter(|it| it.submitted_from == call.submitted_from)?;
+        if self
+            .replacement
+            .as_ref()
+            .is_none_or(|it| it.0 != call.credential)
+        {
+            if call.at_ns - last.at_ns > REPLACEMENT_NS {
+                return None;
+            }
+            self.replacement = Some((call.credential, Denials::default()));
+        }
+        self.replacement.as_mut().map(|(_, denials)| denials)
+    }
+}
+
+impl Lockouts {
+    /// Keeps the fingerprints in a file, because a rotation may come with a restart.
+    pub fn open(path: PathBuf) -> Arc<Mutex<Self>> {
+        metrics::counter!("corndogs_lockout_denials_total").increment(0);
+        let lockouts = Arc::default();
+        background::spawn(keep_file(Arc::downgrade(&lockouts), path));
+        lockouts
+    }
+
+    fn history(&mut self, caller: &str) -> Option<&mut History> {
+        if !self.callers.contains_key(caller) && self.callers.len() < MAX_CALLERS {
+            self.callers.insert(caller.to_owned(), History::default());
+        }
+        self.callers.get_mut(caller)
+    }
+
+    /// Records an authorized call.
+    pub fn accept(&mut self, caller: &str, call: TaskCall) {
+        let Some(history) = self.history(caller) else {
+            return;
+        };
+        if call.submitted_from.is_some() {
+            (history.last_submit, history.replacement) = (Some(call), None);
+        }
+        if let Some(denials) = history.denials_of(call.credential) {
+            denials.was_accepted_since = true;
+        } else {
+            history.add(call.credential);
+            self.has_changed = true;
+        }
+    }
+
+    /// Records a denied call, and returns the caller that it shows to be locked out. `caller` has the credential now.
+    pub fn deny(&mut self, caller: Option<&str>, call: TaskCall) -> Option<String> {
+        if let Some(history) = caller.and_then(|name| self.callers.get_mut(name))
+            && history.denials_of(call.credential).is_none()
+        {
+            history.add(call.credential);
+        }
+        let known = self.callers.iter_mut().find_map(|(name, history)| {
+            let has_lasted = history.denials_of(call.credential)?.add(call.at_ns);
+            Some(has_lasted.then(|| name.clone()))
+        });
+        let locked_out = match (known, caller) {
+            (Some(name), _) => name,
+            (None, Some(_)) => None,
+            (None, None) => self.callers.iter_mut().find_map(|(name, history)| {
+                history
+                    .replacement_denials(call)?
+                    .add(call.at_ns)
+                    .then(|| name.clone())
+            }),
+        };
+        locked_out.inspect(|_| metrics::counter!("corndogs_lockout_denials_total").increment(1))
+    }
+
+    /// The file's contents, if they have changed: each caller's fingerprints, oldest first.
+    fn take_changes(&mut self) -> Option<Vec<u8>> {
+        std::mem::take(&mut self.has_changed).then_some(())?;
+        let callers = self.callers.iter().map(|(name, history)| {
+            (
+                name,
+                history.credentials.iter().rev().map(|it| it.0).collect(),
+            )
+        });
+        serde_json::to_vec(&callers.collect::<BTreeMap<_, Vec<_>>>()).ok()
+    }
+
+    fn load(&mut self, contents: &[u8]) {
+        let callers: BTreeMap<String, Vec<u64>> =
+            serde_json::from_slice(contents).unwrap_or_default();
+        for (name, credentials) in callers {
+            if let Some(history) = self.history(&name) {
+                credentials.into_iter().for_each(|one| history.add(one));
+            }
+        }
+    }
+}
+
+/// Errors are ignored: without the file, a node recognizes a caller from its next authorized call.
+async fn keep_file(lockouts: Weak<Mutex<Lockouts>>, path: PathBuf) {
+    let source = path.clone();
+    if let (Ok(Ok(contents)), Some(lockouts)) = (
+        blocking::run(move || fs::read(source)).await,
+        lockouts.upgrade(),
+    ) {
+        lockouts.lock().load(&contents);
+    }
+    while let Some(changes) = lockouts.upgrade().map(|it| it.lock().take_changes()) {
+        if let Some(contents) = changes {
+            let (partial, path) = (path.with_extension("partial"), path.clone());
+            _ = blocking::run(move || {
+                fs::write(&partial, contents).and_then(|()| fs::rename(partial, path))
+            })
+            .await;
+        }
+        tokio::time::sleep(SAVE_INTERVAL).await;
+    }
+}
