@@ -16,6 +16,8 @@ const RECOVERY_MINUTES: u32 = 3;
 const SPIKE_FACTOR: u64 = 10;
 /// The minimum number of failures in a spike.
 const MIN_SPIKE_FAILURES: u64 = 10;
+/// Failures can build up for this many minutes before they start an episode, so those minutes are not usual.
+const LEAD_MINUTES: u32 = 4;
 /// An incident continues while its causes fail more than this many times as often as usual.
 const RECOVERY_FACTOR: u64 = 3;
 /// A history without failures counts as one failure among its successes, but among at least this many.
@@ -212,8 +214,6 @@ type Minute<'a> = (u32, &'a EpisodeCounts);
 
 /// How many times as many failures `count` finds in a minute as the `usual` ones predict, in hundredths.
 fn percent_of_usual(minute: Minute, usual: &[Minute], count: impl Fn(Minute) -> u64) -> u64 {
-    // The failures may have begun late in the preceding minute.
-    let usual = &usual[..usual.len() - usize::from(usual.len() > 1)];
     let succeeded: u64 = usual.iter().map(|(_, slot)| slot.succeeded).sum();
     let (failed, among) = match usual.iter().copied().map(&count).sum() {
         0 => (1, succeeded.max(MIN_USUAL_SUCCESSES)),
@@ -225,6 +225,24 @@ fn percent_of_usual(minute: Minute, usual: &[Minute], count: impl Fn(Minute) -> 
         .succeeded
         .max(succeeded / usual.len().max(1) as u64);
     count(minute).saturating_mul(100 * among) / failed.saturating_mul(successes.max(1))
+}
+
+/// Splits the minutes before `first` into the usual ones and those that lead up to it, which are at most half.
+fn split_lead<'a>(minutes: &'a [Minute], first: u32) -> (&'a [Minute<'a>], &'a [Minute<'a>]) {
+    let before = &minutes[..minutes.partition_point(|(at, _)| *at < first)];
+    let usual = before.partition_point(|(at, _)| at + LEAD_MINUTES < first);
+    before.split_at(usual.max(before.len().div_ceil(2)))
+}
+
+/// Whether unusually many attempts fail in a minute. In a quiet queue, that shows only together with the `lead` minutes.
+fn is_spike((at, slot): Minute, usual: &[Minute], lead: &[Minute]) -> bool {
+    let is_unusual = |counts: &EpisodeCounts| {
+        !usual.is_empty()
+            && percent_of_usual((at, counts), usual, |(_, it)| it.failed) >= 100 * SPIKE_FACTOR
+    };
+    let longer = sum(lead.iter().map(|(_, it)| *it).chain([slot]));
+    slot.failed >= MIN_SPIKE_FAILURES && is_unusual(slot)
+        || slot.failed > 0 && longer.first_failed >= MIN_SPIKE_FAILURES && is_unusual(&longer)
 }
 
 /// The minutes in which most attempts fail. In a mostly healthy queue, a few failures may be the only attempts of a
@@ -264,16 +282,19 @@ impl<'a> Series<'a> {
         let streaks = failure_streaks(self.slots);
         let mut usual: Vec<Minute> = self.slots.iter().map(|(at, slot)| (*at, slot)).collect();
         usual.retain(|(at, slot)| {
-            let covers = |one: &&Episode| (one.since_ns..one.until_ns).contains(&start_of(*at));
+            let covers = |one: &&Episode| {
+                start_of(*at) < one.until_ns && start_of(at + LEAD_MINUTES) >= one.since_ns
+            };
             slot.failed + slot.succeeded > 0 && !self.known.iter().any(covers)
         });
         self.episodes(|minute, slot, open| {
             let first = open.map_or(minute, |one| minute_of(one.since_ns));
-            let before = &usual[..usual.partition_point(|(at, _)| *at < first)];
-            let is_spike = slot.failed >= MIN_SPIKE_FAILURES
-                && !before.is_empty()
-                && percent_of_usual((minute, slot), before, |(_, it)| it.failed)
-                    >= 100 * SPIKE_FACTOR;
+            let (before, lead) = split_lead(&usual, first);
+            let is_spike = is_spike(
+                (minute, slot),
+                before,
+                if open.is_some() { &[] } else { lead },
+            );
             let continues = |open: &Episode| {
                 let count = |(at, it): Minute| own(open, start_of(at)).unwrap_or(it.failed);
                 count((minute, slot)) > slot.succeeded
@@ -343,6 +364,7 @@ mod tests {
                 minute,
                 EpisodeCounts {
                     failed,
+                    first_failed: failed,
                     succeeded,
                     ..EpisodeCounts::default()
                 },
@@ -410,6 +432,15 @@ mod tests {
             [(9, Some(12), 360), (20, Some(22), 240)]
         );
         assert_eq!(detect_in_minutes(&minutes[9..20], 11), [(0, Some(3), 360)]);
+    }
+
+    #[test]
+    fn partial_outage_of_a_quiet_queue_is_an_episode() {
+        let mut minutes = [(1, 19), (0, 20)].repeat(20);
+        minutes[20..30].fill((6, 14));
+        let [(20..=24, Some(30), _)] = detect_in_minutes(&minutes, 40)[..] else {
+            panic!("{:?}", detect_in_minutes(&minutes, 40))
+        };
     }
 
     #[test]
