@@ -237,7 +237,8 @@ fn split_lead<'a>(minutes: &'a [Minute], first: u32) -> (&'a [Minute<'a>], &'a [
 /// Whether unusually many attempts fail in a minute. In a quiet queue, that shows only together with the `lead` minutes.
 fn is_spike((at, slot): Minute, usual: &[Minute], lead: &[Minute]) -> bool {
     let is_unusual = |counts: &EpisodeCounts| {
-        !usual.is_empty()
+        // Without a history, any share of retries may be usual, but many deaths are not.
+        (!usual.is_empty() || counts.dead >= MIN_SPIKE_FAILURES)
             && percent_of_usual((at, counts), usual, |(_, it)| it.failed) >= 100 * SPIKE_FACTOR
     };
     let longer = sum(lead.iter().map(|(_, it)| *it).chain([slot]));
