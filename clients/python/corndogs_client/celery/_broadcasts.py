@@ -5,7 +5,7 @@ import re
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from celery import _state
 from kombu.utils.json import dumps, loads
@@ -16,9 +16,6 @@ from .._runtime import logs
 from .._runtime.log_throttle import LogThrottle
 from . import _large_values, _records
 from ._background import Background, Inbox, wait_until
-
-if TYPE_CHECKING:
-    from ._bindings import Binding
 
 log = logs.logger()
 
@@ -56,12 +53,18 @@ class Subscription:
     """One binding. It receives the messages that are published after its creation."""
 
     def __init__(
-        self, exchange: str, binding: "Binding", records: _records.Records, accepts: Callable[[dict[str, Any]], bool]
+        self,
+        exchange: str,
+        kind: str,
+        routing_key: str,
+        pattern: str | None,
+        records: _records.Records,
+        accepts: Callable[[dict[str, Any]], bool],
     ) -> None:
-        kind, routing_key, self._accepts = binding.kind, binding.routing_key, accepts
+        self._accepts = accepts
         keys = [_key(exchange, kind, each) for each in (routing_key, "worker." if kind == "topic" else routing_key)]
         self._records, self._namespace = records, records.namespace
-        self._pattern = re.compile(binding.pattern or "")
+        self._pattern = re.compile(pattern or "")
         self._delivered = dict.fromkeys(keys, "")
         self._delivered.update((key, f"{record.revision:019}") for key, record in records.get(keys).items())
         self._stop: Callable[[], object] | None = None

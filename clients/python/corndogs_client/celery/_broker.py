@@ -155,7 +155,7 @@ class Channel(virtual.Channel):
         if namespace is None:
             super().queue_bind(queue, exchange, routing_key, **options)
         elif (exchange, routing_key) not in (own := self._transport.subscriptions.setdefault(queue, {})):
-            subscribe = partial(_broadcasts.Subscription, exchange, binding)
+            subscribe = partial(_broadcasts.Subscription, exchange, binding.kind, binding.routing_key, binding.pattern)
             own[exchange, routing_key] = subscribe(
                 self._records(namespace), partial(_unprefixed.is_wanted, self._endpoint)
             )
