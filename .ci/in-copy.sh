@@ -20,7 +20,7 @@ flock --nonblock 9 || { echo "waiting for another run; 'fuser -v $cache/lock' li
 unset $(git rev-parse --local-env-vars)
 
 builds=(target/{debug,doc,.rustdoc_fingerprint.json})
-tools=(target/{venv-quick,venv-tests,languages,ruby,mypy,packaging-tools} clients/typescript/node_modules)
+tools=(target/{venv-quick,venv-tests,languages,ruby,mypy,packaging-tools} {clients/typescript,tools/dashboard}/node_modules)
 
 # Prints a commit of the working tree. A new index has no modification times, so git reads every file.
 snapshot() (
@@ -68,7 +68,7 @@ expire_outdated() {
     [ -z "$(find target/debug/.fingerprint -newermt now -print -quit 2>/dev/null)" ] || rm -f "$cache/builds.key"
     expire builds "$(versions rustc cc && contents Cargo.lock)" "${builds[@]}"
     expire tools "$(versions python3 node && contents '*requirements*.txt' '*install.sh' tests/languages.sh '*/helm.txt' \
-        'packaging/*.txt' 'clients/typescript/package*.json')" "${tools[@]}"
+        'packaging/*.txt' {clients/typescript,tools/dashboard}/'package*.json')" "${tools[@]}"
     # Cargo keeps the files that a build script no longer generates, and the executables of deleted targets.
     expire generated-code "$(contents '*.proto' '*/build.rs')" target/debug/{build,.fingerprint}/{corndogs,jepsen}*
     find target/debug{,/examples} -maxdepth 1 -type f -regextype egrep ! -regex '.*-[0-9a-f]{16}(\.[a-z]+)?' -delete 2>/dev/null || true

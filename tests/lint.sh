@@ -21,8 +21,9 @@ sources() {
     part "Shared build" shared_build
     part "Test collection" collect_tests
     part "Python" python_client
-    part "Go" other_client go
-    part "TypeScript" other_client typescript
+    part "Go" with_languages clients/go/lint.sh
+    part "TypeScript" with_languages clients/typescript/lint.sh
+    part "Dashboard" with_languages tools/dashboard/lint.sh
     part "Ruby" clients/ruby/lint.sh
 }
 
@@ -42,7 +43,7 @@ planted_patches() {
 }
 
 shell_scripts() {
-    "$venv/bin/shellcheck" --external-sources --exclude SC2329 .ci/run {.ci,packaging,cluster,statefulset,tests,examples,examples/orders-java,clients/python,clients/ruby}/*.sh
+    "$venv/bin/shellcheck" --external-sources --exclude SC2329 .ci/run {.ci,packaging,cluster,statefulset,tests,examples,examples/orders-java,clients/python,clients/ruby,tools/dashboard}/*.sh
 }
 
 dependency_features() {
@@ -73,9 +74,9 @@ python_client() {
     "$venv/bin/mypy" --strict --cache-dir "$target/mypy" corndogs_client generate.py "${examples[@]}"
 }
 
-other_client() {
+with_languages() {
     PATH=$(tests/languages.sh)
-    "clients/$1/lint.sh"
+    "$@"
 }
 
 reference() {

@@ -99,6 +99,12 @@ const timeout = () => new Promise((_, refuse) => { setTimeout(() => refuse(new A
  * Polls while the page is visible and refreshing is not paused. `of` identifies the query that a response belongs to. If a refresh of live
  * data fails, the last response is kept and `error` stays unset: the layout then shows a warning with the age of the data.
  * With `loadsHidden`, the first call is also made in a background tab.
+ * @template T
+ * @param {() => Promise<T>} ask
+ * @param {unknown[]} keys
+ * @param {number} [everyMs]
+ * @param {{ loadsHidden?: boolean }} [options]
+ * @returns {{ data?: T, error?: ApiError, of?: string, again: () => void }}
  */
 export function usePolled(ask, keys, everyMs = REFRESH_MS, { loadsHidden } = {}) {
   const { main } = useContext(PageContext);
