@@ -133,6 +133,9 @@ nav:
       - design/guarantees.md
       - design/performance.md
       - ARCHITECTURE.md
+      - design/worker-stream.md
+      - design/storage.md
+      - design/corruption-detection.md
       - tests/README.md
   - Writing a client:
       - guides/grpc.md
