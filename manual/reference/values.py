@@ -59,6 +59,8 @@ def _evaluate(file: str, node: ast.expr) -> int:
     match node:
         case ast.Constant(value=int(value)):
             return value
+        case ast.Name(id="NS_PER_S"):
+            return _PER_SECOND["nanoseconds"]
         case ast.Name(id=name):
             return number(file, name)
         case ast.BinOp(left=left, op=op, right=right) if type(op) in _OPERATORS:
