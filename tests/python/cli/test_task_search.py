@@ -12,6 +12,7 @@ import grpc
 from search_data import FILLERS, SERVICE, Shop, message_types
 from servers import BINARY, PATIENCE, environment
 from test_cli import FAILED, USAGE, Cli
+from test_on_call import Node
 
 ListTasksRequest, ListTasksResponse = message_types("ListTasks")
 
@@ -75,6 +76,33 @@ def test_interrupted_search_prints_where_to_continue(server):
     assert search.returncode == FAILED
     token = re.search(r"stopped; searched .* --page-token (\S+)", stderr)[1]
     assert uuids(Cli(server.port), "task", "search", "4711", "--page-token", token) == [old]
+
+
+def test_search_that_loses_its_server_prints_where_to_continue():
+    pages = [ListTasksResponse(next_page_token="second", progress={"searched_tasks": 9})]
+    with list_server(lambda _: pages.pop().SerializeToString()) as port:
+        assert b"--page-token second" in Cli(port).run("task", "search", "4711", code=FAILED).stderr
+
+
+def test_cause_from_an_incident_finds_its_tasks(server):
+    node, dead = Node(server.port), {}
+    for queue, error, details in [
+        ("mail", 'SMTP 503: connection refused by "mx1" at 10.0.0.7:25', None),
+        ("bills", "'vat_id'", {"errorType": "KeyError", "location": "shop.py in render"}),
+    ]:
+        dead[queue] = node.submit(queue)
+        node.fail(queue, error, retryAfter=-1, errorDetails=details)
+    causes = node.json("dead", "causes")["causes"]
+    found = {one["queue"]: uuids(node, "task", "search", one["cause"]) for one in causes}
+    assert found == {queue: [uuid] for queue, uuid in dead.items()}
+    assert "tasks" not in node.call("ListTasks", search=["shop.py"])
+
+
+def test_delivered_notification_is_no_deleted_payload(server):
+    node = Node(server.port)
+    node.submit("corndogs.notifications")
+    node.complete("corndogs.notifications", 1)
+    assert b"could not be searched" not in node.run("task", "search", "4711", code=FAILED).stderr
 
 
 def test_tasks_of_a_server_that_ignores_the_query_are_not_shown():

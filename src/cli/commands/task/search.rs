@@ -67,10 +67,13 @@ impl SearchTasks {
 
         let mut stop = StopListener::listen()?;
         let output = tokio::select! {
-            output = search.run(&self.client) => output?,
-            () = stop.recv() => search.stopped(),
+            output = search.run(&self.client) => output,
+            () = stop.recv() => Ok(search.stopped()),
         };
-        Ok(with_search_notes(output, &search.notes))
+        if output.is_err() && search.progress.searched_tasks > 0 {
+            print_note(&format!("stopped; {}", search.describe_position()));
+        }
+        Ok(with_search_notes(output?, &search.notes))
     }
 }
 

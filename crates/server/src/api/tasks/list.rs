@@ -18,6 +18,7 @@ use crate::api::convert::{page_token, responses, statuses};
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
+use crate::incident_log::NOTIFICATION_QUEUE;
 use crate::node::list::RowDecision;
 use crate::node::{Node, NodeError};
 use crate::proto::durable::Filter;
@@ -313,7 +314,7 @@ impl<'a> Page<'a> {
             PayloadMatch::Unknown(note) => self.unsearched.extend([note]),
             PayloadMatch::Near(note) => self.near_match = Some(note),
         }
-        self.has_deleted_payloads |= !is_stored;
+        self.has_deleted_payloads |= !is_stored && *row.queue != *NOTIFICATION_QUEUE;
         Ok(None)
     }
 

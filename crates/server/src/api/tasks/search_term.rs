@@ -6,6 +6,7 @@ use uuid::Uuid;
 use super::arguments::ArgumentCondition;
 use crate::api::convert::validate::{self, CheckResult, invalid};
 use crate::api::wire::entry_counts::MAX_SEARCH_TERMS;
+use crate::error_causes;
 use crate::queue::TaskRow;
 
 /// A shorter text, such as an order number, would match uuids by chance.
@@ -74,6 +75,17 @@ impl SearchTerm {
             || metadata.any(|(key, value)| {
                 self.matches_entry(key, value) || (&**key == "function" && contains(value))
             })
+            || self.may_match_cause(row) && contains(&error_causes::cause_of(&row.extras))
+    }
+
+    /// Only a query searches causes. They are costly to derive, and add only asterisks and a location to the error.
+    fn may_match_cause(&self, row: &TaskRow) -> bool {
+        let is_masked = self.text.contains('*') && !row.extras.last_error.is_empty();
+        (is_masked || row.extras.error_details.is_some())
+            && self
+                .arguments
+                .first()
+                .is_some_and(|it| !it.is_containing(&self.text))
     }
 
     pub fn matches_arguments(&self, arguments: &Value) -> bool {

@@ -80,6 +80,11 @@ impl ArgumentCondition {
         }
     }
 
+    /// Whether this is the result of [`Self::containing`] for the text.
+    pub fn is_containing(&self, text: &str) -> bool {
+        matches!(self.comparison, Comparison::Contains) && self.text == text
+    }
+
     /// Compares a text that is not an argument.
     pub fn matches_text(&self, text: &str) -> bool {
         self.compare_lowercase(&text.to_lowercase(), self.comparison)
