@@ -1,4 +1,4 @@
-# The manual's site; manual/README.md describes how to build it. Pages take their titles from their first heading.
+# The manual's site; tools/manual/README.md describes how to build it. Pages take their titles from their first heading.
 site_name: Corndogs
 site_description: >-
   Corndogs is a background job server in a single binary. It needs no database or message broker, and runs on one
@@ -7,7 +7,7 @@ site_description: >-
 site_url: !ENV [MANUAL_SITE_URL, ""]
 site_dir: target/manual
 hooks:
-  - manual/site/hooks.py
+  - tools/manual/site/hooks.py
 
 extra:
   # Not `repo_url`, with which the theme would call GitHub's API from each page.

@@ -25,7 +25,7 @@ create_venv() {
 # python_packages FILE: creates the environment again if the requirements have changed, so that no removed package remains.
 python_packages() {
     local wanted
-    wanted=$(cat "tests/python/$1" tests/python/requirements.txt manual/requirements.txt)
+    wanted=$(cat "tests/python/$1" tests/python/requirements.txt tools/manual/requirements.txt)
     [ "$(cat "$venv/installed.txt" 2>/dev/null)" = "$wanted" ] && return
     if [ -n "$(ls -A "$venv" 2>/dev/null)" ] && [ ! -f "$venv/pyvenv.cfg" ]; then
         echo "error: $venv is not a virtual environment; delete it, or name another directory" >&2

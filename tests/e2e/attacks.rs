@@ -1,7 +1,7 @@
 //! Attacks by hostile or broken clients. An attack continues until it is dropped: when the server closes a connection or ends a
 //! call, the client starts another one.
 //!
-//! `examples/attacks.rs` measures the effect on a server.
+//! `benches/attacks.rs` measures the effect on a server.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-"""Makes the package `manual` importable."""
+"""Makes the package `tools.manual` importable."""
 
 import sys
 

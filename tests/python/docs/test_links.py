@@ -15,7 +15,7 @@ def tree():
 def test_files_that_documents_name_are_there():
     """In ARCHITECTURE.md, a path may begin at any folder; elsewhere, at the top of the tree."""
     everything = "".join(f"/{path}\n" for path in tree())
-    patterns = ["docs/**/*.md", "manual/*.md", "proto/*.md", "tests/*.md", "tests/*/*.md"]
+    patterns = ["docs/**/*.md", "tools/*/*.md", "proto/*.md", "tests/*.md", "tests/*/*.md"]
     for document in ["ARCHITECTURE.md", *(path for pattern in patterns for path in ROOT.glob(pattern))]:
         text = (ROOT / document).read_text(encoding="utf-8")
         for path in re.findall(r"`([\w.-]+(?:/[\w.-]*)+|[\w-]+\.(?:rs|py|md|sh))`", text):

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from servers import BINARY, PATIENCE, ROOT, environment
 
-from manual.reference import api, commands, errors, markup, metrics, options, pages, protos, source, values
-from manual.reference.roles import Roles
+from tools.manual.reference import api, commands, errors, markup, metrics, options, pages, protos, source, values
+from tools.manual.reference.roles import Roles
 
 SERVICE = "/corndogs.v1alpha1.CorndogsService"
 
@@ -36,7 +36,7 @@ def post(port, path, body, token=None):
 def test_committed_page_is_up_to_date(name):
     generated = pages.render(name, Path(BINARY))
     if (pages.DIRECTORY / name).read_text(encoding="utf-8") != generated:
-        command = f"{sys.executable} -m manual.reference --binary {BINARY}"
+        command = f"{sys.executable} -m tools.manual.reference --binary {BINARY}"
         pytest.fail(f"docs/reference/{name} is out of date. In {ROOT}, run: {command}", pytrace=False)
 
 

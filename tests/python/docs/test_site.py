@@ -13,7 +13,7 @@ from browsers import CHROMIUM, launch
 from servers import PATIENCE, ROOT
 from type_checks import mypy_cache
 
-from manual.anchors import PageAnchors
+from tools.manual.anchors import PageAnchors
 
 pytestmark = pytest.mark.slow
 
@@ -101,7 +101,7 @@ def test_links_lead_to_the_site_or_else_to_the_repository(site):
 def test_links_to_a_repository_without_a_url_become_text():
     from mkdocs.structure.files import File, Files
 
-    from manual.site.repository import rewrite_links
+    from tools.manual.site.repository import rewrite_links
 
     page = File("ARCHITECTURE.md", str(ROOT), "site", True)
     assert rewrite_links("[`log`](crates/log) and [top](#top)", page, Files([page]), "") == "`log` and [top](#top)"
@@ -134,6 +134,6 @@ def test_search_finds_pages_and_uses_no_other_host(site):
 def test_types_and_style(tmp_path):
     """The generator and the hooks follow the configuration of the Python client."""
     configuration = "clients/python/pyproject.toml"
-    run("mypy", "--config-file", configuration, "--cache-dir", mypy_cache(tmp_path), "manual")
-    run("ruff", "check", "--no-cache", "--config", configuration, "manual")
-    run("ruff", "format", "--no-cache", "--config", configuration, "--check", "manual")
+    run("mypy", "--config-file", configuration, "--cache-dir", mypy_cache(tmp_path), "tools/manual")
+    run("ruff", "check", "--no-cache", "--config", configuration, "tools/manual")
+    run("ruff", "format", "--no-cache", "--config", configuration, "--check", "tools/manual")

@@ -2,8 +2,8 @@
 
 import re
 
-from manual.reference import markup, source
-from manual.reference.source import STRING, SourceError
+from tools.manual.reference import markup, source
+from tools.manual.reference.source import STRING, SourceError
 
 _STATUS = "api/wire/status.rs"
 _DOC = r"(?: *///.*\n)+"

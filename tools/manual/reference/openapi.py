@@ -15,11 +15,11 @@ from google.protobuf.descriptor_pb2 import (
     FileDescriptorProto,
 )
 
-from manual import ROOT
-from manual.reference import markup, source
-from manual.reference.protos import Call, ProtoFile, public_files
-from manual.reference.roles import Roles
-from manual.reference.source import SourceError
+from tools.manual import ROOT
+from tools.manual.reference import markup, source
+from tools.manual.reference.protos import Call, ProtoFile, public_files
+from tools.manual.reference.roles import Roles
+from tools.manual.reference.source import SourceError
 
 Json = dict[str, Any]
 

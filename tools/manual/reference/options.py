@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass
 
-from manual.reference import markup, source
-from manual.reference.source import STRING
+from tools.manual.reference import markup, source
+from tools.manual.reference.source import STRING
 
 _ENTRY = (
     rf"(?P<name>{STRING})(?:\s+or\s+(?P<old>{STRING}))?,\s*(?P<value>{STRING}),\s*"

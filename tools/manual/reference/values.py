@@ -5,8 +5,8 @@ import operator
 import re
 from collections.abc import Callable
 
-from manual.reference import source
-from manual.reference.source import SourceError
+from tools.manual.reference import source
+from tools.manual.reference.source import SourceError
 
 _OPERATORS: dict[type[ast.operator], Callable[[int, int], int]] = {
     ast.Add: operator.add,

@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from manual.reference import markup, source
-from manual.reference.source import STRING, SourceError
+from tools.manual.reference import markup, source
+from tools.manual.reference.source import STRING, SourceError
 
 _NAME = r'"((?:corndogs|process)_\w+)"'
 # A name that is followed by its help, in a call or in a tuple of a table.

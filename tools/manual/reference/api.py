@@ -9,11 +9,11 @@ from google.protobuf.descriptor_pb2 import (
     FileDescriptorProto,
 )
 
-from manual.anchors import anchor
-from manual.reference import markup
-from manual.reference.protos import ProtoFile, public_files
-from manual.reference.roles import Roles
-from manual.reference.source import SourceError
+from tools.manual.anchors import anchor
+from tools.manual.reference import markup
+from tools.manual.reference.protos import ProtoFile, public_files
+from tools.manual.reference.roles import Roles
+from tools.manual.reference.source import SourceError
 
 # The calls that the page begins with, each with its purpose.
 CORE_CALLS = {

@@ -3,7 +3,7 @@
 import functools
 import re
 
-from manual import ROOT
+from tools.manual import ROOT
 
 # A string literal, with its quotes.
 STRING = r'"(?:[^"\\]|\\[\s\S])*"'

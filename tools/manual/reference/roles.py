@@ -2,8 +2,8 @@
 
 import re
 
-from manual.reference import markup, source, values
-from manual.reference.source import SourceError
+from tools.manual.reference import markup, source, values
+from tools.manual.reference.source import SourceError
 
 _AUTHORIZATION = "api/request/authorization.rs"
 _SERVICE = r'"([\w.]+)" \{\n((?s:.*?))\n    \}'

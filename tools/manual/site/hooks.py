@@ -10,10 +10,10 @@ from mkdocs.structure.nav import Navigation
 from mkdocs.structure.pages import Page
 
 # MkDocs loads this file by its path, so the repository is not on the import path.
-sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
+sys.path.insert(0, str(Path(__file__).resolve().parents[3]))
 
-from manual.anchors import PageAnchors
-from manual.site import llms, repository
+from tools.manual.anchors import PageAnchors
+from tools.manual.site import llms, repository
 
 _anchors = PageAnchors()
 _navigation = Navigation([], [])

@@ -5,14 +5,14 @@ from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
-from manual import ROOT
-from manual.anchors import anchor
-from manual.reference import api, commands, errors, metrics, openapi, options, values
-from manual.reference.source import SourceError
+from tools.manual import ROOT
+from tools.manual.anchors import anchor
+from tools.manual.reference import api, commands, errors, metrics, openapi, options, values
+from tools.manual.reference.source import SourceError
 
 DIRECTORY = ROOT / "docs" / "reference"
 TEMPLATES = Path(__file__).parent / "templates"
-COMMAND = "python -m manual.reference --binary PATH"
+COMMAND = "python -m tools.manual.reference --binary PATH"
 
 # For each page, a function from the binary to the texts that replace `{{name}}` in the page's template.
 _PARTS: dict[str, Callable[[Path], dict[str, str]]] = {

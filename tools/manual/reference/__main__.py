@@ -4,13 +4,13 @@ import argparse
 import sys
 from pathlib import Path
 
-from manual.reference.pages import DIRECTORY, NAMES, render
-from manual.reference.source import SourceError
+from tools.manual.reference.pages import DIRECTORY, NAMES, render
+from tools.manual.reference.source import SourceError
 
 
 def main() -> None:
     """Replaces the committed pages."""
-    parser = argparse.ArgumentParser(prog="python -m manual.reference", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tools.manual.reference", description=__doc__)
     parser.add_argument("--binary", type=Path, required=True, metavar="PATH", help="corndogs, built from this tree")
     binary = parser.parse_args().binary
     try:

@@ -13,8 +13,8 @@ from google.protobuf.descriptor_pb2 import (
 )
 from grpc_tools import protoc
 
-from manual import ROOT
-from manual.reference.source import SourceError
+from tools.manual import ROOT
+from tools.manual.reference.source import SourceError
 
 _PROTOS = ROOT / "proto"
 _PUBLIC = ("corndogs/v1alpha1/*.proto", "corndogs/cluster/v1alpha1/*.proto", "keda/*.proto")

@@ -7,7 +7,7 @@ from pathlib import Path
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
 
-from manual import ROOT
+from tools.manual import ROOT
 
 # In the site, these pages have the same path as in the repository.
 OUTSIDE_PAGES = (

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from manual.anchors import anchor
-from manual.reference import markup, options
-from manual.reference.source import SourceError
+from tools.manual.anchors import anchor
+from tools.manual.reference import markup, options
+from tools.manual.reference.source import SourceError
 
 # An object in the output of `corndogs describe-commands`.
 Command = dict[str, Any]

@@ -1,0 +1,1 @@
+"""Tools for contributors, which no package contains."""
