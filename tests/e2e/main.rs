@@ -1,4 +1,4 @@
-//! End-to-end tests of the contract. Each test uses its own server process.
+//! End-to-end tests of the API (docs/reference/api.md). Each test uses its own server process.
 //!
 //! `CORNDOGS_BIN` selects another binary to test, `CORNDOGS_SEED` reproduces random choices, and `CORNDOGS_KILL_ROUNDS` sets how
 //! often the server is killed under load. `CORNDOGS_TEST_FULL_DISKS` sets how many disks are filled at full speed.

@@ -1,4 +1,4 @@
-//! A queue in memory, as the contract describes it.
+//! A queue in memory, as docs/reference/api.md describes it.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -64,7 +64,7 @@ impl Walk {
         self.answers.push((call, without_times(&text)));
     }
 
-    /// Makes every call of the service once, and provokes the contract's errors.
+    /// Makes every call of the service once, and provokes the errors of docs/reference/errors.md.
     async fn all(mut self) -> Vec<(&'static str, String)> {
         self.submits().await;
         self.claims_and_fences().await;

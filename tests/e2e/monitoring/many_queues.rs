@@ -1,4 +1,4 @@
-//! With very many queues, inspection stays cheap, and the contract's calls still return all of them.
+//! With very many queues, inspection stays cheap, and the original API's calls still return all of them.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Every row of the contract's table of errors: the code, the field and the limit, and that nothing changed.
+//! The request limits of docs/reference/limits.md: the code, the field and the limit, and that nothing changed.
 
 use corndogs::proto::v1alpha1::*;
 use tonic::{Code, Status};

@@ -1,4 +1,4 @@
-//! A single task as the contract describes it.
+//! A single task as docs/design/guarantees.md describes it.
 
 use crate::history::{ObservedTask, OperationKind, Outcome, WorkerOperation};
 

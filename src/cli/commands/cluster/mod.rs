@@ -205,7 +205,7 @@ impl ShowStatus {
     }
 }
 
-/// The status as it is printed; the order of the keys is part of the contract.
+/// The status as it is printed; scripts may depend on the order of the keys.
 #[derive(Serialize)]
 struct StatusOutput {
     leader: Option<u64>,
