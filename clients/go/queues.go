@@ -106,6 +106,24 @@ func PayloadRetention(span time.Duration) QueueSetting {
 	return QueueSetting{fields{"payloadRetention": wire.Seconds(span)}}
 }
 
+// AcceptableWait sets how long tasks may wait before a notification is sent. With a negative duration, any wait is
+// acceptable. It requires cluster version 8.
+func AcceptableWait(span time.Duration) QueueSetting {
+	return QueueSetting{fields{"acceptableWait": wire.Seconds(span)}}
+}
+
+// DefaultTimeout sets the timeout of tasks that are submitted without one. It is a lease duration, which a worker's
+// [Lease] overrides, so it doesn't limit the run time.
+func DefaultTimeout(span time.Duration) QueueSetting {
+	return QueueSetting{fields{"defaultTimeout": wire.Seconds(span)}}
+}
+
+// DefaultClaimTimeout sets the lease duration if neither the claim nor the task has one. This library's workers always
+// use their own [Lease].
+func DefaultClaimTimeout(span time.Duration) QueueSetting {
+	return QueueSetting{fields{"defaultClaimTimeout": wire.Seconds(span)}}
+}
+
 // DefaultMaxAttempts applies to tasks without [MaxAttempts].
 func DefaultMaxAttempts(attempts int) QueueSetting {
 	return QueueSetting{fields{"defaultMaxAttempts": wire.Int(attempts)}}
@@ -164,6 +182,8 @@ type QueueInfo struct {
 	MaxBytes           int64
 	DeadRetention      time.Duration
 	DueOrder           bool
+
+	AcceptableWait, DefaultTimeout, DefaultClaimTimeout time.Duration
 }
 
 // GetQueue returns a queue's statistics and settings. A queue that has never been used is reported as empty.
@@ -179,6 +199,7 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 			MaxInFlight, MaxWaiting, MaxClaimsPerS, MaxInFlightPerGroup    wire.Int
 			PausedUntil, Retention, DefaultMaxAttempts, MaxWaitingPerGroup wire.Int
 			PayloadRetention, MaxBytes, DeadRetention                      wire.Int
+			AcceptableWait, DefaultTimeout, DefaultClaimTimeout            wire.Int
 			Weights                                                        map[string]wire.Int
 			OrderBy                                                        []string
 			DefaultRetryBackoff                                            *wire.Backoff
@@ -199,6 +220,8 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 		RateLimit: int(set.RateLimit.Amount), RateLimitPer: set.RateLimit.Per.Duration(),
 		PayloadRetention: set.PayloadRetention.Duration(), Statuses: wire.Convert[int64](now.Statuses),
 		MaxBytes: int64(set.MaxBytes), DeadRetention: set.DeadRetention.Duration(), DueOrder: set.DueOrder,
+		DefaultTimeout: set.DefaultTimeout.Duration(), DefaultClaimTimeout: set.DefaultClaimTimeout.Duration(),
+		AcceptableWait: set.AcceptableWait.Duration(),
 	}, err
 }
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crate::convert::to_s;
-use crate::proto::{QueueSettings, RateLimit, SetQueueRequest};
+use crate::proto::{GetQueueRequest, QueueSettings, RateLimit, SetQueueRequest};
 use crate::retry::NodeClient;
-use crate::{Client, Error};
+use crate::{Client, Error, RetryBackoff};
 
 /// Changes to a queue's settings, for [`Client::set_queue`]. Settings that are not specified keep their values.
 ///
@@ -124,7 +124,6 @@ impl QueueChange {
     /// How long finished tasks keep their payloads and step values. `None` keeps none, and zero selects the server's
     /// default. Requires cluster version 6.
     pub fn payload_retention(mut self, time: Option<Duration>) -> Self {
-        let seconds = |time: Duration| if time.is_zero() { 0 } else { to_s(time) };
         self.request.payload_retention = Some(time.map_or(-1, seconds));
         self
     }
@@ -138,7 +137,7 @@ impl QueueChange {
 
     /// How long dead tasks are kept before they are purged; zero means indefinitely. Requires cluster version 7.
     pub fn dead_retention(mut self, time: Duration) -> Self {
-        self.request.dead_retention = Some(if time.is_zero() { 0 } else { to_s(time) });
+        self.request.dead_retention = Some(seconds(time));
         self
     }
 
@@ -158,13 +157,45 @@ impl QueueChange {
     /// How long tasks may wait before a notification is sent. Zero selects the server's default, and `None` accepts any
     /// wait. Requires cluster version 8.
     pub fn acceptable_wait(mut self, wait: Option<Duration>) -> Self {
-        self.request.acceptable_wait = Some(match wait {
-            Some(Duration::ZERO) => 0,
-            Some(wait) => to_s(wait),
-            None => -1,
-        });
+        self.request.acceptable_wait = Some(wait.map_or(-1, seconds));
         self
     }
+
+    /// How long finished tasks stay in the archive; zero selects the server's default.
+    pub fn retention(mut self, time: Duration) -> Self {
+        self.request.retention = Some(seconds(time));
+        self
+    }
+
+    /// The timeout of tasks that are submitted without one; zero selects the server's default. It is a lease duration,
+    /// so it doesn't limit the run time.
+    pub fn default_timeout(mut self, time: Duration) -> Self {
+        self.request.default_timeout = Some(seconds(time));
+        self
+    }
+
+    /// The lease duration if neither the claim nor the task has one; zero selects the server's default.
+    pub fn default_claim_timeout(mut self, time: Duration) -> Self {
+        self.request.default_claim_timeout = Some(seconds(time));
+        self
+    }
+
+    /// The maximum number of attempts of tasks that don't set their own; 0 removes the setting.
+    pub fn default_max_attempts(mut self, attempts: i64) -> Self {
+        self.request.default_max_attempts = Some(attempts);
+        self
+    }
+
+    /// The backoff of tasks that don't set their own; `None` removes the setting.
+    pub fn default_retry_backoff(mut self, backoff: Option<RetryBackoff>) -> Self {
+        self.request.default_retry_backoff = Some(backoff.map(Into::into).unwrap_or_default());
+        self
+    }
+}
+
+/// Rounds up to whole seconds, but keeps zero, which unsets a setting.
+fn seconds(time: Duration) -> i64 {
+    if time.is_zero() { 0 } else { to_s(time) }
 }
 
 /// Returns a setting that an older server ignored. If that went unnoticed, tasks would run unordered, or a pause would
@@ -207,6 +238,19 @@ fn ignored_setting(asked: &SetQueueRequest, settings: &QueueSettings) -> Option<
 }
 
 impl Client {
+    /// Returns a queue's settings. Those that are not set are 0 or empty.
+    ///
+    /// # Errors
+    /// The errors of any [`Client`] call.
+    pub async fn queue_settings(&self, queue: impl Into<String>) -> Result<QueueSettings, Error> {
+        let request = GetQueueRequest {
+            queue: queue.into(),
+            ..Default::default()
+        };
+        let answer = self.read(request, NodeClient::get_queue).await?;
+        Ok(answer.settings.unwrap_or_default())
+    }
+
     /// Changes a queue's settings, and returns all of them.
     ///
     /// # Errors

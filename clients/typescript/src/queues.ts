@@ -41,6 +41,12 @@ export interface QueueSettings {
   maxBytes?: number;
   /** How long dead tasks are kept before they are purged. */
   deadRetention?: Span;
+  /** How long tasks may wait before a notification is sent; with `"off"`, any wait is acceptable. */
+  acceptableWait?: Span | "off";
+  /** The timeout of tasks that are submitted without one. It is a lease duration, so it doesn't limit the run time. */
+  defaultTimeout?: Span;
+  /** The lease duration if neither the claim nor the task has one. This library's workers always use their own. */
+  defaultClaimTimeout?: Span;
   /** Applies to tasks that don't set `maxAttempts`. */
   defaultMaxAttempts: number;
   /** Applies to tasks that don't set `backoff`. */
@@ -72,6 +78,8 @@ export interface PauseOptions extends ChangeOptions {
 }
 
 const COUNTS = ["maxInFlight", "maxWaiting", "maxInFlightPerGroup", "maxWaitingPerGroup", "defaultMaxAttempts"] as const;
+const SPANS = ["retention", "deadRetention", "defaultTimeout", "defaultClaimTimeout"] as const;
+const SPANS_OR_OFF = ["payloadRetention", "acceptableWait"] as const;
 const OTHERS = [
   "rateLimit",
   "maxClaimsPerSecond",
@@ -81,18 +89,14 @@ const OTHERS = [
   "orderBy",
   "deadStopsOrder",
   "dueOrder",
-  "retention",
-  "payloadRetention",
   "maxBytes",
-  "deadRetention",
   "defaultBackoff",
 ];
 
-type WireSettings = Partial<Record<(typeof COUNTS)[number] | "maxClaimsPerS" | "retention" | "pausedUntil", wire.Int64>> &
+type ListedName = (typeof COUNTS | typeof SPANS | typeof SPANS_OR_OFF)[number];
+
+type WireSettings = Partial<Record<ListedName | "maxClaimsPerS" | "maxBytes" | "pausedUntil", wire.Int64>> &
   Partial<Pick<QueueSettings, "groupBy" | "fair" | "orderBy" | "deadStopsOrder" | "dueOrder">> & {
-    payloadRetention?: wire.Int64;
-    maxBytes?: wire.Int64;
-    deadRetention?: wire.Int64;
     weights?: wire.Amounts;
     defaultRetryBackoff?: wire.Backoff;
     rateLimit?: { amount?: wire.Int64; per?: wire.Int64 };
@@ -115,7 +119,7 @@ function rateLimitOf(limit: { amount: number; per: Span }): WireSettings["rateLi
 }
 
 function settingsIn(said: WireSettings = {}): QueueSettings {
-  const keptS = Number(said.payloadRetention ?? 0);
+  const spans = [...SPANS, ...SPANS_OR_OFF].filter((name) => Number(said[name] ?? 0) !== 0);
   return {
     maxInFlight: Number(said.maxInFlight ?? 0),
     ...(said.rateLimit && { rateLimit: { amount: Number(said.rateLimit.amount), per: { seconds: Number(said.rateLimit.per) } } }),
@@ -129,10 +133,9 @@ function settingsIn(said: WireSettings = {}): QueueSettings {
     orderBy: said.orderBy ?? [],
     deadStopsOrder: said.deadStopsOrder ?? false,
     ...(said.dueOrder && { dueOrder: true }),
-    retention: { seconds: Number(said.retention ?? 0) },
-    ...(keptS !== 0 && { payloadRetention: keptS < 0 ? "off" : { seconds: keptS } }),
+    retention: { seconds: 0 },
+    ...Object.fromEntries(spans.map((name) => [name, Number(said[name]) < 0 ? "off" : { seconds: Number(said[name]) }])),
     ...(said.maxBytes && { maxBytes: Number(said.maxBytes) }),
-    ...(said.deadRetention && { deadRetention: { seconds: Number(said.deadRetention) } }),
     defaultMaxAttempts: Number(said.defaultMaxAttempts ?? 0),
     defaultBackoff: said.defaultRetryBackoff ? backoffIn(said.defaultRetryBackoff) : null,
   };
@@ -149,18 +152,17 @@ export class Queues {
 
   /** Changes the given settings, which apply across all workers. Returns all settings. */
   async set(queue: string, settings: Partial<QueueSettings>, options?: ChangeOptions): Promise<QueueSettings> {
-    checkNames(settings, [...COUNTS, ...OTHERS]);
-    const { rateLimit, maxClaimsPerSecond, retention, payloadRetention, defaultBackoff, orderBy, ...same } = settings;
+    checkNames(settings, [...COUNTS, ...SPANS, ...SPANS_OR_OFF, ...OTHERS]);
+    const { rateLimit, maxClaimsPerSecond, defaultBackoff, orderBy, ...same } = settings;
     const request = {
       queue,
       ...same,
       ...Object.fromEntries(COUNTS.map((name) => [name, int64(name, settings[name])])),
+      ...Object.fromEntries(SPANS.map((name) => [name, seconds(name, settings[name])])),
+      ...Object.fromEntries(SPANS_OR_OFF.map((name) => [name, settings[name] === "off" ? -1 : seconds(name, settings[name])])),
       maxClaimsPerS: int64("maxClaimsPerSecond", maxClaimsPerSecond),
       rateLimit: rateLimit === null ? {} : rateLimit && rateLimitOf(rateLimit),
-      retention: seconds("retention", retention),
-      payloadRetention: payloadRetention === "off" ? -1 : seconds("payloadRetention", payloadRetention),
       maxBytes: int64("maxBytes", settings.maxBytes),
-      deadRetention: seconds("deadRetention", settings.deadRetention),
       defaultRetryBackoff: defaultBackoff === null ? {} : defaultBackoff && backoffOf(defaultBackoff),
       // The server treats an empty list as "unchanged".
       orderBy: orderBy?.length === 0 ? [""] : orderBy,

@@ -65,6 +65,31 @@ async fn a_worker_adds_up_what_its_handlers_used() {
 }
 
 #[tokio::test]
+async fn queue_defaults_are_set_read_and_removed() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let backoff = corndogs_client::RetryBackoff::starting_at(MINUTE);
+    for (unit, backoff) in [(1, Some(backoff)), (0, None)] {
+        let change = QueueChange::of("mail")
+            .retention(MINUTE * unit)
+            .default_timeout(MINUTE * 2 * unit)
+            .default_claim_timeout(MINUTE * 3 * unit)
+            .default_max_attempts(unit.into())
+            .default_retry_backoff(backoff);
+        client.set_queue(change).await.unwrap();
+        let read = client.queue_settings("mail").await.unwrap();
+        let values = [
+            read.retention,
+            read.default_timeout,
+            read.default_claim_timeout,
+            read.default_max_attempts,
+            read.default_retry_backoff.unwrap_or_default().initial,
+        ];
+        assert_eq!(values, [60, 120, 180, 1, 60].map(|n| n * i64::from(unit)));
+    }
+}
+
+#[tokio::test]
 async fn queues_take_turns_and_orders_and_pauses() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
