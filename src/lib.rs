@@ -5,11 +5,11 @@
 
 pub mod cli;
 
-pub use corndogs_clock::{clock, output, systemd, version};
+pub use corndogs_clock::{clock, output, systemd};
 pub use corndogs_cluster::{node, raft};
-pub use corndogs_engine::{queue, store};
+pub use corndogs_engine::{queue, read, store};
 pub use corndogs_net::{net, reload, tls};
-pub use corndogs_protocol::{now, proto};
+pub use corndogs_protocol::{now, proto, version};
 pub use corndogs_server::{access, config, server};
 
 #[cfg(test)]

@@ -4,11 +4,12 @@
 use super::sources::{SourceFile, load_sources};
 
 /// Modules, each with the higher layers of the same crate that it must not import.
-const FORBIDDEN_IMPORTS: [(&str, &[&str]); 7] = [
-    ("crates/engine/src/store", &["crate::queue"]),
+const FORBIDDEN_IMPORTS: [(&str, &[&str]); 8] = [
+    ("crates/engine/src/store", &["crate::queue", "crate::read"]),
     ("crates/cluster/src/raft", &["crate::node"]),
     ("crates/server/src/access", SERVER_MODULES),
     ("crates/server/src/config", SERVER_MODULES),
+    ("crates/server/src/diagnostics", SERVER_MODULES),
     ("crates/server/src/traces", SERVER_MODULES),
     ("crates/server/src/http", &["crate::server", "crate::api"]),
     ("crates/server/src/api", &["crate::server", "crate::http"]),

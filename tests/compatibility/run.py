@@ -99,8 +99,8 @@ def old_server(release: Release, results: Results) -> None:
     messages = {"handler_reports": "HandlerReport", "step_order": "StepPoll", "abandoned_handlers": "AbandonedHandlers"}
     messages["strict_cancel"] = messages["abandoned_handlers"]
     lacks = [name for name in messages if messages[name] not in protocol]
-    gates = release.tree.root / "crates/clock/src/version.rs"
-    if not gates.exists() or "CANCELED_HOLDERS" not in gates.read_text(encoding="utf-8"):
+    gates = "".join(path.read_text(encoding="utf-8") for path in release.tree.root.glob("crates/*/src/version.rs"))
+    if "CANCELED_HOLDERS" not in gates:
         lacks.append("canceled_keys")
     variables["CORNDOGS_TEST_SERVER_LACKS"] = " ".join(lacks)
     run_pytest(results, CURRENT, "tests/clients", server=release.binary, worker=current_binary(), **variables)

@@ -1,5 +1,4 @@
-//! The machine's services for the layers above: time, randomness, threads for blocking work, and output. Also defines
-//! the cluster version.
+//! The machine's services for the layers above: time, randomness, threads for blocking work, and output.
 
 pub mod background;
 pub mod blocking;
@@ -11,6 +10,5 @@ pub mod output;
 pub mod simulation;
 pub mod systemd;
 mod test_offset;
-pub mod version;
 
 use corndogs_protocol::now;

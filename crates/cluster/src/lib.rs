@@ -11,6 +11,6 @@ mod number_file;
 pub mod raft;
 
 use corndogs_clock::{background, blocking, clock, disk_activity, io_throttle, simulation};
-use corndogs_engine::{queue, store, traces};
+use corndogs_engine::{queue, read, store, traces};
 use corndogs_net::{connection, idle_timeout, net, tls};
 use corndogs_protocol::{now, proto};

@@ -3,8 +3,7 @@
 //! - [`server`]: startup, shutdown and connections; the top layer
 //! - [`api`]: the public API: translates and validates requests, and maps errors to gRPC codes
 //! - [`http`]: metrics, probes and the dashboard
-//! - `failure_counts`: counts live tasks that have failed, by cause
-//! - `incident_log`: stored incidents, and the rules for their notifications
+//! - `diagnostics`: causes of failures, connected workers and stored incidents
 //! - [`access`]: authentication and authorization
 //! - [`config`]: options from the command line, the environment and a file
 //! - [`traces`]: spans, and their export to a collector
@@ -12,16 +11,13 @@
 pub mod access;
 pub mod api;
 pub mod config;
-mod error_causes;
-mod failure_counts;
+mod diagnostics;
 pub mod http;
-mod incident_log;
 pub mod server;
 pub mod traces;
-mod worker_roster;
 
-use corndogs_clock::{background, blocking, clock, output, systemd, version};
+use corndogs_clock::{background, blocking, clock, output, systemd};
 use corndogs_cluster::{node, raft};
-use corndogs_engine::{queue, store};
+use corndogs_engine::{queue, read, store};
 use corndogs_net::{connection, net, reload, tls};
-use corndogs_protocol::{now, proto};
+use corndogs_protocol::{now, proto, version};

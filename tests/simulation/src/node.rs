@@ -5,9 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use corndogs_clock::version;
 use corndogs_cluster::node::health::HealthState;
 use corndogs_net::net::TcpListener;
+use corndogs_protocol::version;
 use corndogs_server::config::{ClusterConfig, Config};
 use corndogs_server::server::{FetchBackup, FetchedBackup, NodeTls, open_data_dir, start_node};
 use tokio::runtime::Handle;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 
-use corndogs_clock::version;
 use corndogs_cluster::node::Node;
+use corndogs_protocol::version;
 use tokio::runtime::Id;
 
 /// One node, running or not.

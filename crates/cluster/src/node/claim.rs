@@ -15,13 +15,13 @@ use super::wait::{Delegations, DeliveryPermit, Demand, Ticket, Turn, WaitTime, r
 use super::{Node, NodeError};
 use crate::proto::durable::{self, RequestKey, command::Kind};
 use crate::queue::Outcome;
-use crate::queue::read::claims;
 use crate::queue::rules::idempotency_records;
 use crate::raft::network::wait_stream::FollowerClaims;
+use crate::read::claims;
 use crate::store::View;
 use crate::store::rows::Task;
 use crate::store::waiters::Waiter;
-use corndogs_clock::version;
+use corndogs_protocol::version;
 
 /// The delay before a rejected attempt is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(100);

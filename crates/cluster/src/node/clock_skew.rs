@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use corndogs_clock::version;
+use corndogs_protocol::version;
 
 use super::list::SCAN_CHUNK_TASKS;
 use super::{Node, NodeError};
@@ -14,9 +14,9 @@ use crate::now::ClockReading;
 use crate::proto::cluster::{ClockSet, SetClock};
 use crate::proto::durable::{Filter, Ripen, command::Kind};
 use crate::queue::admin::clock_epoch;
-use crate::queue::read::list::{Order, Scope, Search};
 use crate::raft::ChangeFailure;
 use crate::raft::member_id::MemberId;
+use crate::read::list::{Order, Scope, Search};
 use crate::store::rows::{DEAD, Direction, Task};
 
 mod messages;

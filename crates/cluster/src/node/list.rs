@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Node, NodeError};
 use crate::clock;
 use crate::queue::TaskRow;
-use crate::queue::read::list::{self, Cursor, ListPage, Search};
+use crate::read::list::{self, Cursor, ListPage, Search};
 
 /// The number of tasks scanned per lock acquisition, which takes a few hundred microseconds.
 pub(super) const SCAN_CHUNK_TASKS: usize = 256;

@@ -11,7 +11,7 @@ use crate::proto::durable::Command;
 use crate::raft::network::gate::replaced_message;
 use crate::raft::pending_batches::BatchFailure;
 use crate::raft::{GroupStatus, Leadership};
-use corndogs_clock::version;
+use corndogs_protocol::version;
 
 /// How often to check Raft's status.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -9,7 +9,7 @@ use crate::queue::admin::lineage;
 use crate::raft::ChangeFailure;
 use crate::raft::network::handshake::PeerInfo;
 use crate::raft::network::host::Requester;
-use corndogs_clock::version;
+use corndogs_protocol::version;
 
 /// Records that a node is about to be removed. After `remove-node`, its id remains available to a new, empty node.
 pub async fn record(node: &Node, id: u64, requester: Requester) -> Result<(), ChangeFailure> {

@@ -10,10 +10,10 @@ use super::step_throttle::{MAX_STEP_TASKS, StepThrottle};
 use super::{Envelope, Node, NodeError};
 use crate::proto::durable::{self, command::Kind};
 use crate::queue::Outcome;
-use crate::queue::read::claims;
+use crate::read::claims;
 use crate::store::controls::Controls;
 use crate::store::rows::{Deadline, Timer};
-use corndogs_clock::version;
+use corndogs_protocol::version;
 
 /// How often to check whether the time must be written to the log.
 const TIME_INTERVAL: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use crate::proto::durable::{
 };
 use crate::queue::base::queue_scope;
 use crate::queue::effects_of;
-use corndogs_clock::version;
+use corndogs_protocol::version;
 
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);

@@ -246,7 +246,7 @@ fn a_damaged_log_is_refused() {
 fn newer_commands() -> super::types::Commands {
     use crate::proto::durable::{Command, RaiseVersion, command::Kind};
 
-    let version = corndogs_clock::version::max_supported() + 1;
+    let version = corndogs_protocol::version::max_supported() + 1;
     let command = Command {
         kind: Some(Kind::RaiseVersion(RaiseVersion {
             version,
@@ -271,7 +271,7 @@ fn a_node_stops_at_an_entry_of_a_later_version() {
         };
         let entries = futures::stream::iter([Ok((entry, None))]);
         let stopped = machine.apply(entries).await.unwrap_err();
-        let version = corndogs_clock::version::max_supported() + 1;
+        let version = corndogs_protocol::version::max_supported() + 1;
         let named = format!("cluster version {version}");
         assert!(stopped.to_string().contains(&named), "{stopped}");
         // No part of the entry was applied.

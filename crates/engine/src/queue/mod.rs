@@ -7,19 +7,18 @@
 
 pub mod admin;
 pub mod base;
-mod cascade;
+pub(crate) mod cascade;
 pub mod handlers;
 pub mod incidents;
 pub mod limits;
 pub mod maintenance;
-pub mod read;
 pub mod record_limit;
 pub mod records;
 pub mod rules;
 pub mod schedule;
 pub mod schedule_outcomes;
 pub mod steps;
-mod tasks;
+pub(crate) mod tasks;
 pub mod workflows;
 
 pub use base::outcome::{BulkProgress, Completion, Outcome, Rejection, TaskRow};

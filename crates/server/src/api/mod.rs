@@ -6,7 +6,6 @@ pub(crate) mod connect;
 pub mod convert;
 pub(crate) mod grpc_router;
 pub mod monitoring;
-pub(crate) mod notifications;
 pub mod queues;
 mod raw_codec;
 mod records;

@@ -6,12 +6,14 @@
 use std::sync::Arc;
 
 use super::admin::{backups, cluster};
+use super::monitoring::incidents::notifications;
 use super::monitoring::{
     annotations, connected_workers, dead_causes, live_causes, overview, scaler, setting_changes,
     stats,
 };
 use super::queues::{counts, limit_changes, limit_usage, schedules, settings};
 use super::raw_codec::{CallHandler, box_reply, box_reply_stream, decode_request};
+use super::records;
 use super::request::audit::{
     AuditContext, summarize_request, summarize_settings_request, summarize_update,
 };
@@ -25,7 +27,6 @@ use super::tasks::{
     submit, submit_each,
 };
 use super::workflows::{cancel_run, get_run, list_runs, parts};
-use super::{notifications, records};
 use crate::access::{AccessDenied, RoleScope};
 use crate::proto::cluster::*;
 use crate::proto::v1alpha1::*;

@@ -5,7 +5,7 @@ use super::data_dir::is_initialized;
 use super::error::ServerError;
 use crate::api::convert::page_token::CLIENT_MAX_MESSAGE_BYTES;
 use crate::config::Config;
-use crate::incident_log::Webhook;
+use crate::diagnostics::incident_log::Webhook;
 use crate::reload::FileError;
 use crate::tls::PeerFiles;
 use crate::tls::secret_warnings::{self, SecretWarning};

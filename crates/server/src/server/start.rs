@@ -26,7 +26,7 @@ use super::web::WebHandler;
 use super::{cluster_identity, config_checks, peer_listener, reload_on_sighup};
 use crate::access::{AccessGuard, AuthRequirement, ListenerPolicy};
 use crate::api::connect::ConnectAdapter;
-use crate::api::notifications::NodeFiles;
+use crate::api::monitoring::incidents::notifications::NodeFiles;
 use crate::background;
 use crate::clock::Clock;
 use crate::config::Config;

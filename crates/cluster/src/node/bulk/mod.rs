@@ -10,8 +10,8 @@ use super::list::SCAN_CHUNK_TASKS;
 use super::step_throttle::StepThrottle;
 use super::{Envelope, Node, NodeError};
 use crate::proto::durable::{self, BulkCursor, command::Kind};
-use crate::queue::read::list::{Order, Scope, Search};
 use crate::queue::{Outcome, TaskRow};
+use crate::read::list::{Order, Scope, Search};
 use crate::store::rows::Direction;
 
 /// The number of tasks in the first scan for the next match, which is usually among them.

@@ -15,7 +15,7 @@ use crate::node::{Envelope, Node, NodeError};
 use crate::proto::durable::{Filter, PurgeDead, command::Kind};
 use crate::queue::Outcome;
 use crate::queue::maintenance::purge_dead;
-use crate::queue::read::list::{Order, Scope, Search};
+use crate::read::list::{Order, Scope, Search};
 use crate::store::View;
 use crate::store::rows::{DEAD, Direction, Name};
 

@@ -15,7 +15,7 @@ mod size_limits;
 
 use std::time::Duration;
 
-use corndogs_clock::version;
+use corndogs_protocol::version;
 
 use super::step_throttle::StepThrottle;
 use super::{Node, NodeError};

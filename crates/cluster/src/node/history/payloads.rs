@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use corndogs_clock::version;
+use corndogs_protocol::version;
 use metrics::counter;
 
 use super::{INTERVAL, as_ns, may_enforce_size};

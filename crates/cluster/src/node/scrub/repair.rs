@@ -25,7 +25,7 @@ use crate::raft::pending_batches::BatchFailure;
 use crate::store::damage::{Copies, Survey};
 use crate::store::{ReloadFrom, Store, StoreError};
 use crate::{blocking, clock};
-use corndogs_clock::version;
+use corndogs_protocol::version;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after a round that left damage doubles up to this.

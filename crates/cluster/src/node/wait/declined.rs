@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::tickets::Tickets;
 use crate::clock::Clock;
-use crate::queue::read::claims;
+use crate::read::claims;
 use crate::store::rows::Timer;
 use crate::store::{Store, View};
 

@@ -12,8 +12,8 @@ use tokio::sync::futures::Notified;
 use super::delivery_pool::{DELIVERY_POOL_BYTES, DeliveryPermit, DeliveryPool};
 use crate::proto::durable::{Claim, ClaimTasks};
 use crate::queue::base::response_size::response_bytes;
-use crate::queue::read::claims;
 use crate::queue::rules::prefetch;
+use crate::read::claims;
 use crate::store::Store;
 use crate::store::rows::Task;
 

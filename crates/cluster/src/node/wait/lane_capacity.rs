@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::now::Now;
-use crate::queue::read::claims::{self, Claimable};
+use crate::read::claims::{self, Claimable};
 use crate::store::claim_wakeups::Lane;
 use crate::store::rows::Name;
 use crate::store::{StoreError, View, limit_capacity};
@@ -63,7 +63,7 @@ fn shared_limit_capacity(
     let limits = limits.filter(|limit| limit.depth() == 0 && limit.kept.queues.len() != 1);
     // Lanes are woken in name order, so sharing wakeups would give most of a rate limit to the first fair queue.
     let is_fair = view.controls().fair_queues().contains(queue)
-        && view.has(corndogs_clock::version::FAIR_QUEUES);
+        && view.has(corndogs_protocol::version::FAIR_QUEUES);
     let limits: Vec<_> = limits
         .filter(|limit| !is_fair || limit.kept.per_s == 0)
         .collect();

@@ -15,7 +15,7 @@ use crate::raft::replay;
 use crate::raft::types::{Commands, Entry, LogId, Payload};
 use crate::raft::verify::LogContents;
 use crate::store::{ProgressReporter, Store, View};
-use corndogs_clock::version;
+use corndogs_protocol::version;
 
 /// Like [`replay::replay`]. Returns the lost values, which one more log entry has discarded.
 ///

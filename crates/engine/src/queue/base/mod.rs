@@ -3,7 +3,7 @@
 pub(super) mod document;
 pub(crate) mod expiry_index;
 pub mod filter;
-pub(super) mod interned_names;
+pub(crate) mod interned_names;
 pub mod lookup;
 pub mod outcome;
 pub mod payloads;

@@ -1,13 +1,13 @@
 //! Queue settings, rate limits, concurrency limits, quotas and fair scheduling.
 
 pub(super) mod byte_limit;
-pub(super) mod consumption;
+pub(crate) mod consumption;
 mod fair_groups;
-pub(super) mod fair_queues;
-pub(super) mod group_review;
-pub(super) mod grouping;
+pub(crate) mod fair_queues;
+pub(crate) mod group_review;
+pub(crate) mod grouping;
 pub(super) mod ordering;
-pub(super) mod oversized;
+pub(crate) mod oversized;
 pub(super) mod paid_costs;
 pub(super) mod pause_limit;
 pub mod paused_functions;

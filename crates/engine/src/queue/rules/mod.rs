@@ -3,7 +3,7 @@
 pub(super) mod archive;
 pub mod backoff;
 pub(super) mod cancellation;
-pub(super) mod declined;
+pub(crate) mod declined;
 pub(super) mod due_order;
 pub mod idempotency_records;
 pub mod kept_payloads;

@@ -14,7 +14,7 @@ pub mod published;
 pub(super) mod races;
 pub mod recovery;
 pub mod rows;
-pub(super) mod save;
+pub(crate) mod save;
 pub(super) mod timeouts;
 pub(super) mod waits;
 

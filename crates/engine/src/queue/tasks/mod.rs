@@ -3,7 +3,7 @@
 pub(super) mod bulk;
 mod bulk_requeue;
 pub(super) mod cancel;
-pub(super) mod claim;
+pub(crate) mod claim;
 pub(super) mod claim_tasks;
 pub(super) mod complete;
 pub(super) mod complete_tasks;

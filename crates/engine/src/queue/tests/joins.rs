@@ -12,9 +12,9 @@ use crate::proto::durable::{
     SubmitTasks, Target, TimeOut, bulk, command::Kind,
 };
 use crate::queue::base::{interned_names, lookup};
-use crate::queue::read::{claims, joins};
 use crate::queue::workflows::runs;
 use crate::queue::{Outcome, TaskRow, apply, cascade};
+use crate::read::{claims, joins};
 use crate::store::rows::{IfPartFails, LinkDirection, Position, Task};
 use crate::store::{MemoryStore, View};
 use crate::version;

@@ -8,10 +8,10 @@ use super::random_log::{QUEUES, STATES};
 use crate::now::Now;
 use crate::proto::durable::{Filter, Schedule};
 use crate::queue::base::lookup;
-use crate::queue::read::list::{Order, Scope, Search};
-use crate::queue::read::{list, task_history};
 use crate::queue::schedule;
 use crate::queue::workflows::{results, runs};
+use crate::read::list::{Order, Scope, Search};
+use crate::read::{list, task_history};
 use crate::store::rows::Direction;
 use crate::store::{MemoryStore, View, reserved};
 

@@ -3,8 +3,8 @@
 use super::{command, submit};
 use crate::now::Now;
 use crate::proto::durable::{Claim, LogEntry, RaiseVersion, Ripen, Submit, command::Kind};
-use crate::queue::read::claims;
 use crate::queue::{Outcome, apply};
+use crate::read::claims;
 use crate::store::rows::Position;
 use crate::store::{MemoryStore, View};
 

@@ -6,7 +6,7 @@ use std::fmt::{Result, Write};
 use super::model::{Event as What, Model, RecordedEvent};
 use super::model_types::Row;
 use super::script::output::print_time;
-use crate::queue::read::queue_stats::{
+use crate::read::queue_stats::{
     EventTotals, LaneStats, StatsPage, WorkerActivity, history, lanes, workers,
 };
 use crate::store::stats::{Event, Histogram, Resolution, SubjectKind, Window};

@@ -6,8 +6,8 @@ use uuid::Uuid;
 use super::{bytes_of, command, submit, uuid_of};
 use crate::now::Now;
 use crate::proto::durable::{Cancel, Claim, LogEntry, SetQueue, Submit, Target, command::Kind};
-use crate::queue::read::wait_reasons;
 use crate::queue::{Outcome, apply};
+use crate::read::wait_reasons;
 use crate::store::rows::{Position, Task};
 use crate::store::{MemoryStore, View};
 

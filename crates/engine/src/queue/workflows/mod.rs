@@ -2,8 +2,8 @@
 
 pub mod cancel_run;
 pub(super) mod dependencies;
-pub(super) mod joins;
-pub(super) mod links;
+pub(crate) mod joins;
+pub(crate) mod links;
 pub mod results;
 pub(super) mod retained_parts;
 pub mod runs;

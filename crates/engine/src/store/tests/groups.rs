@@ -8,7 +8,7 @@ use prost::Message;
 use crate::clock;
 use crate::now::Now;
 use crate::proto::durable::QueueSettings;
-use crate::queue::read::queue_stats::oldest_submit_time;
+use crate::read::queue_stats::oldest_submit_time;
 use crate::store::reserved::SETTINGS;
 use crate::store::rows::DocumentKey;
 use crate::store::rows::{Extras, Position, Task};

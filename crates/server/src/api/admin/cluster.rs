@@ -13,7 +13,7 @@ use crate::api::request::audit;
 use crate::api::request::backend::Backend;
 use crate::api::request::origin::CallOrigin;
 use crate::api::wire::status as codes;
-use crate::failure_counts::{FailureTable, RequeuedCounts};
+use crate::diagnostics::failure_counts::{FailureTable, RequeuedCounts};
 use crate::node::describe_skew;
 use crate::proto::cluster::*;
 use crate::proto::durable;

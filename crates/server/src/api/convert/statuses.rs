@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::responses::saturating_i64;
 use super::validate::{CheckResult, invalid};
-use crate::queue::read::attention::StatusCounts;
+use crate::read::attention::StatusCounts;
 use crate::store::rows::{Status, Statuses};
 
 /// The statuses that any of the names stands for.

@@ -1,4 +1,4 @@
-//! Checks that commands built from requests respect the contract's limits. Also covers the calls for per-key limits.
+//! Checks that commands built from requests respect docs/reference/limits.md. Also covers the calls for per-key limits.
 
 use prost::Message;
 
@@ -9,7 +9,7 @@ use crate::api::queues::{limit_changes, limit_usage};
 use crate::now::Now;
 use crate::proto::durable::{self, command::Kind};
 use crate::proto::v1alpha1 as api;
-use crate::queue::read::limit_usage as read;
+use crate::read::limit_usage as read;
 use crate::store::View;
 
 /// The command that sets or pauses a limit; `None` if the bytes are not a request.

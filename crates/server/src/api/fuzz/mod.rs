@@ -26,9 +26,9 @@ use crate::proto::durable::{
 };
 use crate::proto::v1alpha1 as api;
 use crate::queue::base::response_size;
-use crate::queue::read::list::{self, Order, Search};
 use crate::queue::rules::idempotency_records;
 use crate::queue::{BulkProgress, Outcome, Rejection, TaskRow, apply};
+use crate::read::list::{self, Order, Search};
 use crate::store::rows::{Direction, Position};
 use crate::store::{MemoryStore, View};
 use crate::version;

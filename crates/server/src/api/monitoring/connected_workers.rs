@@ -13,10 +13,10 @@ use crate::api::convert::validate::{self, CheckResult};
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
+use crate::diagnostics::worker_roster::{DISCONNECTED, Roster};
 use crate::proto::v1alpha1::{
     ConnectedWorker, ListConnectedWorkersRequest, ListConnectedWorkersResponse,
 };
-use crate::worker_roster::{DISCONNECTED, Roster};
 
 const DEFAULT_PAGE_SIZE: i32 = 100;
 const MAX_PAGE_BYTES: usize = 2 << 20;

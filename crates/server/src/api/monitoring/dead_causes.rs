@@ -11,14 +11,14 @@ use crate::api::convert::{page_token, validate};
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
-use crate::error_causes;
+use crate::diagnostics::error_causes;
 use crate::node::list::RowDecision;
 use crate::proto::durable::Filter;
 use crate::proto::v1alpha1::{
     DeadCause, ListDeadCausesRequest, ListDeadCausesResponse, TaskFilter,
 };
-use crate::queue::read::list::{Order, Scope, Search};
 use crate::queue::{BulkProgress, TaskRow};
+use crate::read::list::{Order, Scope, Search};
 use crate::store::rows::{DEAD, Direction, Name};
 
 const METHOD: &str = "ListDeadCauses";

@@ -4,16 +4,16 @@ use corndogs_clock::durations;
 
 use crate::api::convert::formatting::{escape_bidi, format_count, format_list, format_number};
 use crate::api::convert::responses::saturating_i64;
+use crate::diagnostics::worker_roster::{OverdueTasks, QueueWorkers, Roster};
 use crate::now::Now;
 use crate::proto::v1alpha1::{BacklogTrend, LimitUse};
 use crate::queue::limits::paused_functions;
-use crate::queue::read::blocking_limits::{self, BlockingLimit};
-use crate::queue::read::delay_analysis::{LATE_AFTER_NS, Slowdown};
-use crate::queue::read::intended_waits::IntendedWaits;
-use crate::queue::read::overview::QueueSummary;
+use crate::read::blocking_limits::{self, BlockingLimit};
+use crate::read::delay_analysis::{LATE_AFTER_NS, Slowdown};
+use crate::read::intended_waits::IntendedWaits;
+use crate::read::overview::QueueSummary;
 use crate::store::rows::{Name, group_key};
 use crate::store::{StoreError, View};
-use crate::worker_roster::{OverdueTasks, QueueWorkers, Roster};
 
 /// Why a queue is late; empty if it is not.
 #[derive(Default)]

@@ -19,13 +19,13 @@ use crate::api::request::backend::Backend;
 use crate::api::tasks::list_filter::{ARGUMENT_SEARCH, ListFilter, PayloadMatch, parse_filter};
 use crate::api::wire::status::to_status;
 use crate::clock;
-use crate::failure_counts::{self, CauseGroup, FailureTable, MetadataCounts};
+use crate::diagnostics::failure_counts::{self, CauseGroup, FailureTable, MetadataCounts};
 use crate::proto::v1alpha1::{
     Cause, CauseInQueue, CauseValues, ListCausesRequest, ListCausesResponse, ListTasksRequest,
     TaskFilter, ValueCount,
 };
 use crate::queue::BulkProgress;
-use crate::queue::read::list::{Order, Scope, Search};
+use crate::read::list::{Order, Scope, Search};
 use crate::store::failed_tasks::FailedTask;
 use crate::store::rows::{DEAD, Direction, Name};
 

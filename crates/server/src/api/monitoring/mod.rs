@@ -6,7 +6,7 @@ pub(super) mod connected_workers;
 pub(super) mod dead_causes;
 mod delay_message;
 pub(crate) mod health;
-pub(super) mod incidents;
+pub(crate) mod incidents;
 pub(super) mod live_causes;
 pub(super) mod overview;
 pub(super) mod scaler;

@@ -16,12 +16,12 @@ use crate::api::queues::settings;
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
+use crate::diagnostics::worker_roster::Roster;
 use crate::now::Now;
 use crate::proto::v1alpha1::*;
-use crate::queue::read::overview::{OverviewSnapshot, QueueSelection, QueueSummary};
-use crate::queue::read::queue_stats::EventTotals;
+use crate::read::overview::{OverviewSnapshot, QueueSelection, QueueSummary};
+use crate::read::queue_stats::EventTotals;
 use crate::store::rows::Name;
-use crate::worker_roster::Roster;
 
 const DEFAULT_QUEUES: usize = 50;
 const MAX_QUEUES: i32 = 200;

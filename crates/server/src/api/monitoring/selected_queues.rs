@@ -11,13 +11,13 @@ use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::blocking::SerialWorker;
+use crate::diagnostics::worker_roster::Roster;
 use crate::node::NodeError;
 use crate::now::Now;
-use crate::queue::read::intended_waits::IntendedWaits;
-use crate::queue::read::overview::{Overview, OverviewSnapshot, QueueSelection};
+use crate::read::intended_waits::IntendedWaits;
+use crate::read::overview::{Overview, OverviewSnapshot, QueueSelection};
 use crate::store::stats::Resolution;
 use crate::store::{StoreError, View};
-use crate::worker_roster::Roster;
 
 /// The dedicated thread that selects queues, because there can be very many.
 static OVERVIEW_THREAD: SerialWorker = SerialWorker::new("overview");

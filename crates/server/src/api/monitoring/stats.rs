@@ -14,10 +14,8 @@ use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::proto::v1alpha1::*;
-use crate::queue::read::functions;
-use crate::queue::read::queue_stats::{
-    self, EventTotals, LaneStats, VisibilityFilter, WorkerActivity,
-};
+use crate::read::functions;
+use crate::read::queue_stats::{self, EventTotals, LaneStats, VisibilityFilter, WorkerActivity};
 use crate::store::rows::{DEAD, is_custom_state};
 use crate::store::stats::{
     Event, Flows, Histogram, Resolution, StatsCell, Subject, SubjectKind, Window,

@@ -16,7 +16,7 @@ use crate::node::{Node, NodeError};
 use crate::now::Now;
 use crate::proto::v1alpha1 as api;
 use crate::queue::limits::uncounted;
-use crate::queue::read::limit_usage::{self as read, LimitUsage};
+use crate::read::limit_usage::{self as read, LimitUsage};
 use crate::store::keyed_limits::Limit;
 use crate::store::rows::{Name, Task, group_key};
 use crate::store::{StoreError, View};

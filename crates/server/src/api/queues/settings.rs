@@ -23,8 +23,8 @@ use crate::proto::durable::{self, command::Kind};
 use crate::proto::v1alpha1 as api;
 use crate::queue::Outcome;
 use crate::queue::limits::{queue_limits as engine_limits, rate_limit};
-use crate::queue::read::attention::StatusCounts;
 use crate::queue::rules::kept_payloads;
+use crate::read::attention::StatusCounts;
 use crate::store::View;
 use crate::store::controls::MAX_WEIGHTS;
 

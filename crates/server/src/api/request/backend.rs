@@ -14,13 +14,13 @@ use crate::api::convert::translator::Translator;
 use crate::api::wire::reason::Reason;
 use crate::api::wire::status::{to_status, unexpected_outcome};
 use crate::config::Config;
-use crate::failure_counts::FailureCounter;
-use crate::incident_log::Webhook;
+use crate::diagnostics::failure_counts::FailureCounter;
+use crate::diagnostics::incident_log::Webhook;
+use crate::diagnostics::worker_roster::RosterCache;
 use crate::node::Node;
 use crate::proto::durable::{WriteRecords, command::Kind};
 use crate::proto::v1alpha1::Task;
 use crate::queue::Outcome;
-use crate::worker_roster::RosterCache;
 
 /// The maximum number of concurrent list calls; further calls wait. Each holds a page of up to 4 MiB.
 const MAX_CONCURRENT_LISTS: usize = 8;

@@ -16,7 +16,7 @@ use crate::api::wire::status::{to_status, unexpected_outcome};
 use crate::proto::durable::{self, Number, SkipReason, bulk::Act};
 use crate::proto::v1alpha1 as api;
 use crate::queue::Outcome;
-use crate::queue::read::list::Scope;
+use crate::read::list::Scope;
 use crate::version;
 
 /// The result of a bulk operation.

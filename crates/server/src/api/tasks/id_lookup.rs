@@ -13,7 +13,7 @@ use crate::api::wire::status::to_status;
 use crate::proto::v1alpha1::{FindTasksRequest, FindTasksResponse, FoundTask};
 use crate::queue::TaskRow;
 use crate::queue::base::lookup;
-use crate::queue::read::indexed;
+use crate::read::indexed;
 use crate::store::rows::{Direction, Label};
 use crate::store::{StoreError, View};
 

@@ -18,9 +18,9 @@ use crate::node::Node;
 use crate::proto::v1alpha1 as api;
 use crate::queue::TaskRow;
 use crate::queue::base::lookup;
-use crate::queue::read::task_history::{self, HistoryEntry};
 use crate::queue::rules::kept_payloads;
 use crate::queue::workflows::results;
+use crate::read::task_history::{self, HistoryEntry};
 use crate::store::rows::is_custom_state;
 use crate::store::{StoreState, View};
 

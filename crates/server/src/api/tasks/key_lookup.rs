@@ -10,8 +10,8 @@ use crate::api::wire::status::to_status;
 use crate::node::Node;
 use crate::proto::v1alpha1::GetTaskRequest;
 use crate::queue::TaskRow;
-use crate::queue::read::indexed;
 use crate::queue::rules::unique_keys::named_task;
+use crate::read::indexed;
 use crate::store::View;
 use crate::store::rows::{Direction, Label};
 

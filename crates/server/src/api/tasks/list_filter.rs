@@ -11,12 +11,12 @@ use super::search_query;
 use super::search_term::SearchTerm;
 use crate::api::convert::statuses;
 use crate::api::convert::validate::{self, CheckResult, invalid};
-use crate::error_causes;
+use crate::diagnostics::error_causes;
 use crate::node::NodeError;
 use crate::proto::durable::{Condition, Filter};
 use crate::proto::v1alpha1::{ListTasksRequest, TaskFilter};
 use crate::queue::TaskRow;
-use crate::queue::read::list::Scope;
+use crate::read::list::Scope;
 use crate::store::rows::{DEAD, Direction, Statuses};
 
 /// The number of hex digits in a uuid.

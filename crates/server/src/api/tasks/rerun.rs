@@ -17,8 +17,8 @@ use crate::proto::durable::{Submit, command::Kind};
 use crate::proto::v1alpha1::{RerunTaskRequest, SubmitTaskRequest, SubmitTaskResponse};
 use crate::queue::TaskRow;
 use crate::queue::base::lookup;
-use crate::queue::read::task_history;
 use crate::queue::rules::{idempotency_records, kept_payloads};
+use crate::read::task_history;
 use crate::store::View;
 use crate::store::rows::{DEAD, Extras, Task, TransitionKind};
 

@@ -6,7 +6,7 @@ use uuid::Uuid;
 use super::arguments::ArgumentCondition;
 use crate::api::convert::validate::{self, CheckResult, invalid};
 use crate::api::wire::entry_counts::MAX_SEARCH_TERMS;
-use crate::error_causes;
+use crate::diagnostics::error_causes;
 use crate::queue::TaskRow;
 
 /// A shorter text, such as an order number, would match uuids by chance.

@@ -16,13 +16,13 @@ use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::clock;
-use crate::failure_counts::OrphanedTask;
+use crate::diagnostics::failure_counts::OrphanedTask;
 use crate::proto::durable::Run;
 use crate::proto::v1alpha1::{ListRunsRequest, ListRunsResponse, RunSummary, TaskFilter};
 use crate::queue::BulkProgress;
-use crate::queue::read::stuck::{self, RunBlocker};
 use crate::queue::workflows::cancel_run::is_canceled_in;
 use crate::queue::workflows::runs::{self, RunRecord};
+use crate::read::stuck::{self, RunBlocker};
 use crate::store::rows::DEAD;
 use crate::store::{StoreError, View};
 

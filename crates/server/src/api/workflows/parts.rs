@@ -14,8 +14,8 @@ use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::proto::v1alpha1 as api;
 use crate::queue::base::lookup;
-use crate::queue::read::joins;
 use crate::queue::{BulkProgress, TaskRow};
+use crate::read::joins;
 
 const GET_PARTS: &str = "GetParts";
 /// The default number of parts on a page.

@@ -19,7 +19,7 @@ use crate::queue::admin::lineage;
 use crate::raft::network::handshake::PeerInfo;
 use crate::raft::network::peers::Peers;
 use crate::server::data_dir::RestoreFiles;
-use corndogs_clock::version;
+use corndogs_protocol::version;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Short, because a silent member delays every start by this long.

@@ -2,7 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::incident_log::Entry;
+use crate::diagnostics::incident_log::Entry;
 use crate::proto::durable::{IncidentHeader, NoticeState, RecordIncidents, RestorePlan};
 use crate::queue::incidents;
 use crate::store::{Change, StoreError, View};

@@ -24,7 +24,7 @@ use crate::proto::durable::{Ancestry, RestorePlan, RestoreState};
 use crate::queue::admin::lineage;
 use crate::raft::network::handshake::PeerInfo;
 use crate::server::membership::discovery::{Discovery, successor};
-use corndogs_clock::version;
+use corndogs_protocol::version;
 
 /// What a node does next.
 #[derive(Debug, PartialEq)]

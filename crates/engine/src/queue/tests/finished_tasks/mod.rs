@@ -9,10 +9,10 @@ use super::two_stores::TwoStores;
 use super::{bytes_of, submit, uuid_of};
 use crate::now::Now;
 use crate::proto::durable::{self, Target, command::Kind};
-use crate::queue::read::indexed;
 use crate::queue::rules::kept_payloads;
 use crate::queue::steps::rows;
 use crate::queue::{Outcome, TaskRow, cascade};
+use crate::read::indexed;
 use crate::store::View;
 use crate::store::rows::{Direction, Label};
 

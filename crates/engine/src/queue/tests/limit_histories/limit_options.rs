@@ -5,9 +5,9 @@ use crate::proto::durable::command::Kind;
 use crate::proto::durable::{
     Complete, OrderBy, SetLimit, SetQueue, Submit, SubmitTasks, Suspend, Target, Wait,
 };
-use crate::queue::read::blocking_limits;
 use crate::queue::tests::bytes_of;
 use crate::queue::{Outcome, Rejection};
+use crate::read::blocking_limits;
 
 #[test]
 fn smooth_limit_spreads_claims_without_losing_throughput() {

@@ -6,10 +6,10 @@ use super::scenario::{Scenario, names, quota};
 use crate::proto::durable::command::Kind;
 use crate::proto::durable::{Bulk, Change, Filter, LogEntry, PauseFunction, SetQueue, bulk};
 use crate::queue::limits::paused_functions;
-use crate::queue::read::autoscaling::WorkerPool;
-use crate::queue::read::backlog;
 use crate::queue::tests::command;
 use crate::queue::{Outcome, Rejection, apply};
+use crate::read::autoscaling::WorkerPool;
+use crate::read::backlog;
 use crate::store::rows::{Direction, Label, Position};
 use crate::store::{MemoryStore, View};
 

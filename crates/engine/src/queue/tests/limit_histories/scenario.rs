@@ -9,10 +9,10 @@ use crate::now::Now;
 use crate::proto::durable::command::Kind;
 use crate::proto::durable::{Claim, ClaimTasks, Complete, SetLimit, SetQueue, Submit, Target};
 use crate::queue::Outcome;
-use crate::queue::read::claims::would_find_nothing;
-use crate::queue::read::wait_reasons::{WaitReasons, explain};
 use crate::queue::tests::two_stores::TwoStores;
 use crate::queue::tests::{bytes_of, submit};
+use crate::read::claims::would_find_nothing;
+use crate::read::wait_reasons::{WaitReasons, explain};
 use crate::store::View;
 use crate::store::rows::Task;
 

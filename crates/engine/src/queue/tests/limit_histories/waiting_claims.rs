@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::now::Now;
-use crate::queue::read::claims::claimable;
 use crate::queue::tasks::claim::next_claimable_in;
+use crate::read::claims::claimable;
 use crate::store::claim_wakeups::Lane;
 use crate::store::leaky_bucket::TOLERANCE_NS;
 use crate::store::{MemoryStore, Store, View};

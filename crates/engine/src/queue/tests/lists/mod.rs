@@ -8,8 +8,8 @@ use super::{bytes_of, submit};
 use crate::now::Now;
 use crate::proto::durable::{self, Filter, Submit, bulk::Act, command::Kind};
 use crate::queue::base::filter::matches;
-use crate::queue::read::list::{Order, Scope, Search, read_page};
 use crate::queue::{Outcome, TaskRow};
+use crate::read::list::{Order, Scope, Search, read_page};
 use crate::store::View;
 use crate::store::rows::{Direction, Status, Statuses};
 

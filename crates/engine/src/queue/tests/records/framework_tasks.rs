@@ -5,10 +5,10 @@ use crate::now::Now;
 use crate::proto::durable::{
     Bulk, Claim, ClaimTasks, Complete, Fail, Requeue, Submit, Target, bulk::Act, command::Kind,
 };
-use crate::queue::read::indexed;
 use crate::queue::tests::submit;
 use crate::queue::tests::two_stores::TwoStores;
 use crate::queue::{Outcome, TaskRow};
+use crate::read::indexed;
 use crate::store::rows::{Direction, Label, Status, Task};
 
 fn default_claim() -> Claim {

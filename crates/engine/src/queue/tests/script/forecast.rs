@@ -6,8 +6,8 @@ use std::fmt::Write as _;
 use super::{Result, Script};
 use crate::proto::durable::{Claim, command::Kind};
 use crate::queue::Outcome;
-use crate::queue::read::forecast::Forecast;
 use crate::queue::tests::two_stores::apply_one;
+use crate::read::forecast::Forecast;
 
 /// The queues that the script uses.
 const QUEUES: [&str; 3] = ["default", "other", "children"];

@@ -13,8 +13,8 @@ use super::output::{name_of, print_time};
 use crate::now::Now;
 use crate::proto::durable::command::Kind;
 use crate::proto::durable::{PauseLimit, SetLimit};
-use crate::queue::read::limit_usage::{LimitUsage, active_keys, key_usage, spent_keys};
-use crate::queue::read::wait_reasons;
+use crate::read::limit_usage::{LimitUsage, active_keys, key_usage, spent_keys};
+use crate::read::wait_reasons;
 use crate::store::rows::{Name, Task, group_key};
 use crate::store::{MemoryStore, View};
 

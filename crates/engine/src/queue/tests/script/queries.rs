@@ -11,13 +11,13 @@ use crate::proto::durable;
 use crate::proto::durable::bulk::Act;
 use crate::proto::durable::{Bulk, BulkCursor, Condition, Filter, Number};
 use crate::queue::base::lookup;
-use crate::queue::read::list::{Order, Scope, Search};
-use crate::queue::read::overview::{OverviewSnapshot, QueueSelection};
-use crate::queue::read::{joins, list, longest_wait, task_history, wait_reasons};
 use crate::queue::rules::{kept_payloads, notices};
 use crate::queue::tests::{bytes_of, uuid_of};
 use crate::queue::workflows::{results, runs};
 use crate::queue::{Outcome, TaskRow, records};
+use crate::read::list::{Order, Scope, Search};
+use crate::read::overview::{OverviewSnapshot, QueueSelection};
+use crate::read::{joins, list, longest_wait, task_history, wait_reasons};
 use crate::store::rows::{Direction, Task};
 use crate::store::{MemoryStore, View};
 

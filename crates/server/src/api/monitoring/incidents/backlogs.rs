@@ -12,15 +12,15 @@ use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::delay_message::{Delay, estimate_drain_time};
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
-use crate::failure_counts::FailureEntry;
-use crate::incident_log::{Entry, Part};
+use crate::diagnostics::failure_counts::FailureEntry;
+use crate::diagnostics::incident_log::{Entry, Part};
+use crate::diagnostics::worker_roster::Roster;
 use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::Incident;
-use crate::queue::read::delay_analysis::LATE_AFTER_NS;
-use crate::queue::read::largest_group;
-use crate::queue::read::overview::QueueSummary;
+use crate::read::delay_analysis::LATE_AFTER_NS;
+use crate::read::largest_group;
+use crate::read::overview::QueueSummary;
 use crate::store::View;
-use crate::worker_roster::Roster;
 
 /// The maximum number of late queues that are sampled for their most common metadata value.
 const MAX_SAMPLED_QUEUES: usize = 5;

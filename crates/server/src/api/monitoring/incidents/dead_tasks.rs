@@ -8,8 +8,8 @@ use super::failures::MAX_QUEUES;
 use crate::api::convert::formatting::{format_count, format_list, quote};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::live_causes;
-use crate::failure_counts::FailureTable;
-use crate::incident_log::{DAY_NS, Entry, MAX_EPISODE_CAUSES};
+use crate::diagnostics::failure_counts::FailureTable;
+use crate::diagnostics::incident_log::{DAY_NS, Entry, MAX_EPISODE_CAUSES};
 use crate::proto::v1alpha1::Incident;
 use crate::store::rows::Name;
 

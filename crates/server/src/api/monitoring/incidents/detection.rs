@@ -18,17 +18,17 @@ use crate::api::monitoring::{archive_status, selected_queues};
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
-use crate::incident_log::{DAY_NS, Entry, IncidentLog, NOTIFICATION_QUEUE, notices};
+use crate::diagnostics::incident_log::{DAY_NS, Entry, IncidentLog, NOTIFICATION_QUEUE, notices};
+use crate::diagnostics::worker_roster::Roster;
 use crate::now::Now;
 use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::Incident;
 use crate::queue::base::payloads::{self, PayloadBudget};
-use crate::queue::read::incidents::{LastSuccesses, RecentMinutes};
-use crate::queue::read::overview::{OverviewSnapshot, QueueSelection};
-use crate::queue::read::{functions, stuck};
+use crate::read::incidents::{LastSuccesses, RecentMinutes};
+use crate::read::overview::{OverviewSnapshot, QueueSelection};
+use crate::read::{functions, stuck};
 use crate::store::rows::{Name, Task, is_reply_queue};
 use crate::store::{StoreError, View};
-use crate::worker_roster::Roster;
 
 /// The maximum number of queues examined for new backlogs. Those that most need attention are chosen.
 const MAX_EXAMINED_QUEUES: usize = 200;

@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::failure_counts::{CauseGroup, FailureTable};
-use crate::incident_log::{DAY_NS, MINUTE_NS};
+use crate::diagnostics::failure_counts::{CauseGroup, FailureTable};
+use crate::diagnostics::incident_log::{DAY_NS, MINUTE_NS};
 use crate::proto::durable::{Episode, EpisodeCause};
-use crate::queue::read::incidents::sum;
+use crate::read::incidents::sum;
 
 /// A cause with less than 1/n of the failures, where n is this number, is treated as unrelated background noise.
 const MIN_SHARE_DIVISOR: u64 = 100;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::api::convert::formatting::format_count;
 use crate::api::convert::responses::saturating_i64;
-use crate::incident_log::{Entry, MINUTE_NS, Part};
+use crate::diagnostics::incident_log::{Entry, MINUTE_NS, Part};
 use crate::proto::v1alpha1::Incident;
-use crate::queue::read::intended_waits::IntendedWaits;
+use crate::read::intended_waits::IntendedWaits;
 use crate::store::rows::{Direction, Name, Status, TaskList};
 use crate::store::stats::{Event, Resolution, SubjectKind};
 use crate::store::{StoreError, View};

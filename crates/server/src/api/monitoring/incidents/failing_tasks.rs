@@ -7,8 +7,8 @@ use super::failure_message;
 use crate::api::convert::formatting::{escape_bidi, format_count, quote};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::live_causes;
-use crate::failure_counts::{CauseGroup, FailureTable};
-use crate::incident_log::{DAY_NS, Entry, MINUTE_NS, Part};
+use crate::diagnostics::failure_counts::{CauseGroup, FailureTable};
+use crate::diagnostics::incident_log::{DAY_NS, Entry, MINUTE_NS, Part};
 use crate::proto::v1alpha1::Incident;
 use crate::store::rows::Name;
 

@@ -3,7 +3,7 @@
 use corndogs_clock::durations;
 
 use crate::api::convert::formatting::{format_count, format_list, format_number, quote};
-use crate::failure_counts::{CauseGroup, MetadataCounts, WORKER_KEY};
+use crate::diagnostics::failure_counts::{CauseGroup, MetadataCounts, WORKER_KEY};
 use crate::proto::v1alpha1::Incident;
 
 /// An ongoing incident mentions its last failure once that is this long ago.

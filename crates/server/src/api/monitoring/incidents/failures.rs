@@ -9,11 +9,11 @@ use super::failing_tasks::{self, MAX_CAUSES, MIN_SERIOUS_FAILURES};
 use super::{episode_causes, failure_message};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::live_causes;
-use crate::failure_counts::{CauseGroup, FailureTable};
-use crate::incident_log::{DAY_NS, Entry, MINUTE_NS};
+use crate::diagnostics::failure_counts::{CauseGroup, FailureTable};
+use crate::diagnostics::incident_log::{DAY_NS, Entry, MINUTE_NS};
 use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::{Cause, Incident};
-use crate::queue::read::incidents::{LastSuccesses, sum};
+use crate::read::incidents::{LastSuccesses, sum};
 use crate::store::rows::Name;
 use crate::store::stats::Subject;
 

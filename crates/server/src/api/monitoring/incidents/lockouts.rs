@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::api::request::audit::locked_out_caller;
-use crate::incident_log::{Entry, MINUTE_NS};
+use crate::diagnostics::incident_log::{Entry, MINUTE_NS};
 use crate::proto::v1alpha1::Incident;
 use crate::queue::admin::audit::denials_since;
 use crate::store::{StoreError, View};

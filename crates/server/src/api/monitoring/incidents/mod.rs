@@ -10,6 +10,7 @@ mod failing_tasks;
 mod failure_message;
 mod failures;
 mod lockouts;
+pub mod notifications;
 mod records;
 mod schedules;
 mod stalls;
@@ -23,10 +24,10 @@ use tonic::Status;
 
 use crate::access::Caller;
 use crate::api::request::backend::Backend;
-use crate::incident_log::{DAY_NS, Entry};
+use crate::diagnostics::incident_log::{DAY_NS, Entry};
+use crate::diagnostics::worker_roster::Roster;
 use crate::node::health::Health;
 use crate::proto::v1alpha1::Incident;
-use crate::worker_roster::Roster;
 
 /// The maximum number of incidents in a response, without and with the history.
 const MAX_RECENT: usize = 200;

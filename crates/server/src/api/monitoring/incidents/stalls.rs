@@ -8,11 +8,11 @@ use crate::api::convert::formatting::{
 use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::delay_message::{Delay, estimate_drain_time};
 use crate::api::monitoring::status_messages;
-use crate::failure_counts::OrphanedTask;
-use crate::incident_log::Entry;
+use crate::diagnostics::failure_counts::OrphanedTask;
+use crate::diagnostics::incident_log::Entry;
 use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::Incident;
-use crate::queue::read::overview::QueueSummary;
+use crate::read::overview::QueueSummary;
 use crate::store::rows::Task;
 
 /// The incident for a queue that is paused, late, or blocked by a paused limit.

@@ -5,7 +5,7 @@ use super::{failure_message, stalls};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::formatting::{escape_bidi, format_count};
 use crate::api::request::authorization::READ;
-use crate::incident_log::Entry;
+use crate::diagnostics::incident_log::Entry;
 use crate::proto::v1alpha1::Incident;
 
 pub fn restrict(entries: &mut Vec<Entry>, caller: &Caller, now_ns: i64) {

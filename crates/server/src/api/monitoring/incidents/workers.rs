@@ -8,14 +8,14 @@ use super::backlogs::AcceptableWaits;
 use crate::api::convert::formatting::{format_count, format_list};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::delay_message;
-use crate::failure_counts::FailureEntry;
-use crate::incident_log::Entry;
+use crate::diagnostics::failure_counts::FailureEntry;
+use crate::diagnostics::incident_log::Entry;
+use crate::diagnostics::worker_roster::Roster;
 use crate::now::Now;
 use crate::proto::durable::Hold;
 use crate::proto::v1alpha1::Incident;
 use crate::queue::handlers::holds;
 use crate::store::View;
-use crate::worker_roster::Roster;
 
 /// Handlers may take this long to clean up.
 const CLEAN_UP_NS: i64 = 10_000_000_000;

@@ -22,8 +22,8 @@ use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::CallRunner;
 use crate::api::request::origin::CallOrigin;
 use crate::api::wire::status::to_status;
+use crate::diagnostics::worker_roster::Roster;
 use crate::proto::scaler::*;
-use crate::worker_roster::Roster;
 
 /// The only metric: how many workers are needed.
 const METRIC: &str = "corndogs-workers";

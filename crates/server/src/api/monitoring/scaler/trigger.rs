@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use crate::api::convert::validate::{self, CheckResult, invalid};
 use crate::proto::scaler::ScaledObjectRef;
-use crate::queue::read::autoscaling::WorkerPool;
+use crate::read::autoscaling::WorkerPool;
 
 /// Fields that KEDA itself reads.
 const KEDA_FIELDS: [&str; 8] = [

@@ -7,7 +7,7 @@ use super::FailureCounter;
 use crate::clock;
 use crate::node::NodeError;
 use crate::queue::base::payloads::PayloadBudget;
-use crate::queue::read::stuck::{self, WorkerLiveness};
+use crate::read::stuck::{self, WorkerLiveness};
 use crate::store::rows::Task;
 
 /// The minimum interval between lookups. A worker is never considered missing within seconds, so this is sufficient.

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use uuid::Uuid;
 
-use crate::error_causes;
+use crate::diagnostics::error_causes;
 use crate::store::failed_tasks::FailedTask;
 use crate::store::rows::{Name, SharedExtras};
 

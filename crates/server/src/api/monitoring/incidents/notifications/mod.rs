@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use tonic::Status;
 
-use super::request::backend::Backend;
-use super::request::origin::CallOrigin;
+use crate::api::request::backend::Backend;
+use crate::api::request::origin::CallOrigin;
 use crate::background;
-use crate::incident_log::message;
+use crate::diagnostics::incident_log::message;
 use crate::proto::cluster::{TestNotificationRequest, TestNotificationResponse};
 use node_problems::Kind;
 pub use node_problems::NodeFiles;

@@ -10,7 +10,7 @@ use crate::api::convert::failures::translate_fail;
 use crate::api::request::backend::{Backend, task_from_outcome};
 use crate::api::wire::status::to_status;
 use crate::clock;
-use crate::incident_log::{NOTIFICATION_QUEUE, SendError, pending_message};
+use crate::diagnostics::incident_log::{NOTIFICATION_QUEUE, SendError, pending_message};
 use crate::proto::durable::{Submit, command::Kind};
 use crate::proto::v1alpha1::*;
 use crate::store::rows::Status as TaskStatus;

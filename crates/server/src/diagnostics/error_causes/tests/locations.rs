@@ -1,4 +1,4 @@
-use crate::error_causes::cause_of;
+use crate::diagnostics::error_causes::cause_of;
 use crate::store::rows::{ErrorDetails, Extras};
 
 #[test]

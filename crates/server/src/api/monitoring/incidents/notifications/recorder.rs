@@ -10,7 +10,9 @@ use crate::access::Caller;
 use crate::api::monitoring::incidents::detection;
 use crate::api::request::backend::{Backend, task_from_outcome};
 use crate::api::wire::status::to_status;
-use crate::incident_log::{Entry, IncidentLog, MINUTE_NS, message, notices, pending_message};
+use crate::diagnostics::incident_log::{
+    Entry, IncidentLog, MINUTE_NS, message, notices, pending_message,
+};
 use crate::node::Node;
 use crate::proto::durable::{Submit, command::Kind};
 use crate::proto::v1alpha1::Incident;

@@ -4,8 +4,8 @@ use crate::node::{Node, NodeError};
 use crate::proto::durable::Filter;
 use crate::proto::v1alpha1::RunningTask;
 use crate::queue::base::payloads::PayloadBudget;
-use crate::queue::read::list::{self, Order, Scope, Search};
-use crate::queue::read::stuck::{self, WorkerLiveness};
+use crate::read::list::{self, Order, Scope, Search};
+use crate::read::stuck::{self, WorkerLiveness};
 use crate::store::rows::{Direction, Name, Task};
 
 const MAX_SCANNED_TASKS: usize = 50_000;
