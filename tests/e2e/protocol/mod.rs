@@ -1,7 +1,6 @@
 //! Encodings, request limits and malformed input.
 
 pub mod bad_requests;
-pub mod descriptor;
 pub mod floods;
 pub mod hostile;
 pub mod json;

@@ -1,0 +1,48 @@
+"""Compiles the protocol, and loads that of the last release. As a program, it stores the protocol of a new release.
+
+Usage: python tests/python/protocol/released_protocol.py COMMIT
+"""
+
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from google.protobuf.descriptor_pb2 import FileDescriptorSet
+from protocol_breaks import find_breaks
+
+ROOT = Path(__file__).resolve().parents[3]
+RELEASED = Path(__file__).with_name("released.binpb")
+
+
+def compile_directory(directory: Path) -> FileDescriptorSet:
+    names = sorted(path.relative_to(directory).as_posix() for path in directory.rglob("*.proto"))
+    with tempfile.NamedTemporaryFile() as output:
+        command = [sys.executable, "-m", "grpc_tools.protoc", "-I.", f"-o{output.name}", *names]
+        subprocess.run(command, cwd=directory, check=True)
+        return FileDescriptorSet.FromString(output.read())
+
+
+def compile_commit(commit: str) -> FileDescriptorSet:
+    archive = subprocess.check_output(["git", "archive", commit, "proto"], cwd=ROOT)
+    with tempfile.TemporaryDirectory() as directory:
+        subprocess.run(["tar", "-xf", "-"], input=archive, cwd=directory, check=True)
+        return compile_directory(Path(directory, "proto"))
+
+
+def load_released() -> FileDescriptorSet:
+    return FileDescriptorSet.FromString(RELEASED.read_bytes())
+
+
+def store_release(commit: str) -> None:
+    """Rejects an incompatible release, so that the stored protocol also covers the earlier ones."""
+    release = compile_commit(commit)
+    if breaks := find_breaks(load_released(), release):
+        sys.exit("\n".join([f"error: {commit} breaks the stored protocol", *breaks]))
+    RELEASED.write_bytes(release.SerializeToString(deterministic=True))
+
+
+if __name__ == "__main__":
+    if len(sys.argv) != 2:
+        sys.exit(__doc__)
+    store_release(sys.argv[1])
