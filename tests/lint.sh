@@ -1,11 +1,15 @@
 #!/usr/bin/env bash
-# Usage: tests/lint.sh [sources] [reference] [macos] [oldest-rust]
+# Usage: tests/lint.sh [sources] [reference] [manual] [macos] [oldest-rust] [LINTER…]
 #
 # Runs the deterministic checks. The default is `sources reference`.
 #   sources       formatters, linters, type checkers, dependencies, planted patches and test collection
 #   reference     builds the server, and checks that docs/reference is up to date
+#   manual        checks the links and the site of the manual
 #   macos         checks on Linux that the server and the core tests compile for macOS
 #   oldest-rust   checks that they and the Rust client compile with the declared rust-version
+# `sources` consists of these linters, and rustdoc:
+#   clippy rustfmt planted shell deny shared-build collection python go typescript dashboard ruby
+# `clippy-engine` is the part of `clippy` that covers the engine and the log.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/parts.sh
@@ -13,22 +17,34 @@ cd "$(dirname "$0")/.."
 target=$(target_directory)
 venv=$target/venv-tests
 
-sources() {
-    part "rustfmt" cargo fmt --all --check
-    part "Planted patches" planted_patches
-    part "Shell" shell_scripts
-    part "cargo-deny" "$venv/bin/cargo-deny" --locked check --hide-inclusion-graph bans licenses sources
-    part "Shared build" shared_build
-    part "Test collection" collect_tests
-    part "Python" python_client
-    part "Go" with_languages clients/go/lint.sh
-    part "TypeScript" with_languages clients/typescript/lint.sh
-    part "Dashboard" with_languages tools/dashboard/lint.sh
-    part "Ruby" clients/ruby/lint.sh
+run_check() {
+    local name
+    case $1 in
+    sources) for name in rustfmt planted shell deny shared-build collection python go typescript dashboard ruby; do run_check $name; done ;;
+    clippy) part "Clippy" clippy ;;
+    clippy-engine) part "Clippy" cargo clippy --locked -p corndogs-engine -p corndogs-log --all-targets -- -D warnings ;;
+    rustfmt) part "rustfmt" cargo fmt --all --check ;;
+    planted) part "Planted patches" planted_patches ;;
+    shell) part "Shell" shell_scripts ;;
+    deny) part "cargo-deny" "$venv/bin/cargo-deny" --locked check --hide-inclusion-graph bans licenses sources ;;
+    shared-build) part "Shared build" shared_build ;;
+    collection) part "Test collection" collect_tests ;;
+    python) part "Python" python_client ;;
+    go) part "Go" with_languages clients/go/lint.sh ;;
+    typescript) part "TypeScript" with_languages clients/typescript/lint.sh ;;
+    dashboard) part "Dashboard" with_languages tools/dashboard/lint.sh ;;
+    ruby) part "Ruby" clients/ruby/lint.sh ;;
+    reference | manual | macos | oldest-rust) part "$1" "$1" ;;
+    *) sed -n '2,/^set/s/^# \{0,1\}//p' tests/lint.sh >&2 && exit 2 ;;
+    esac
+}
+
+clippy() {
+    cargo clippy --locked --workspace --all-targets --features corndogs-client/tls -- -D warnings
 }
 
 clippy_and_rustdoc() {
-    cargo clippy --locked --workspace --all-targets --features corndogs-client/tls -- -D warnings
+    clippy
     # Naming an example enables the features of dev-dependencies, so rustdoc reuses the dependencies that Clippy has checked.
     RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --lib --bin simulation --example hello \
         --features corndogs-client/tls --no-deps --document-private-items
@@ -84,6 +100,10 @@ reference() {
     CORNDOGS_BIN=$target/debug/corndogs "$venv/bin/python" -m pytest -q -p no:cacheprovider tests/python/docs/test_reference.py -k up_to_date
 }
 
+manual() {
+    "$venv/bin/python" -m pytest -q -rfEs -p no:cacheprovider tests/python/docs/test_{links,site}.py
+}
+
 # Checks only Rust code: linking, and the C code of mimalloc, need Apple's SDK. The workflow's macOS job covers those.
 macos() {
     local triple=aarch64-apple-darwin tools=$target/macos
@@ -120,12 +140,7 @@ check_with_rust_version() (
 [ $# -gt 0 ] || set -- sources reference
 # The other checks, and the installation of their tools, use only one processor.
 [[ $* != *sources* ]] || background_part "Clippy and rustdoc" clippy_and_rustdoc
-[[ $* != *sources* && $* != *reference* ]] || prerequisite "Packages" tests/install.sh "$venv" --python
-for check in "$@"; do
-    case $check in
-    sources) sources ;;
-    reference | macos | oldest-rust) part "$check" "$check" ;;
-    *) sed -n '2,/^set/s/^# \{0,1\}//p' tests/lint.sh >&2 && exit 2 ;;
-    esac
-done
+needs_packages=' (sources|reference|manual|shell|deny|collection|python) '
+[[ ! " $* " =~ $needs_packages ]] || prerequisite "Packages" tests/install.sh "$venv" --python
+for check in "$@"; do run_check "$check"; done
 report

@@ -83,8 +83,9 @@ report() {
     printf 'passed in %d s\n' "$SECONDS"
 }
 
-# Cargo's output directory, which also holds the tests' tools.
+# Cargo's output directory, which also holds the tests' tools. The checks of the manual work without Cargo.
 target_directory() {
+    command -v cargo >/dev/null || { echo "${CARGO_TARGET_DIR:-$PWD/target}" && return; }
     cargo metadata --no-deps --format-version 1 | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p'
 }
 

@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Usage: tests/run.sh [--install-system-packages] [--full | --remaining | PART…]
+# Usage: tests/run.sh [--install-system-packages] [--full | --remaining | [--fast] PART…]
 #
 # Without arguments, this runs the core tests, which need only Rust, a C compiler and Python 3.10 or newer.
 # --full runs every test, and --remaining omits the core tests and two benchmarks. A part builds and runs only its own tests:
 #   Rust:    engine unit e2e cluster rust
 #   pytest:  python clients alerts backups cli dashboard docs kubernetes languages packages postgres protocol
 #   others:  lowest-versions simulation jepsen-lite applications
-# tests/README.md describes them.
+#   paths:   src, crates/NAME, tests/e2e/DIRECTORY, tests/cluster/DIRECTORY, or a pytest FILE[::TEST]
+# --fast omits the slow tests of a Rust or pytest part. tests/README.md describes the parts.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/parts.sh
@@ -85,6 +86,14 @@ single_part() {
         skip_unsupported_tests "tests/$1"
         part "$1" rust_tests "${quick_packages[@]}" --test "$1"
         ;;
+    # With these packages, Cargo reuses the build of the core tests.
+    crates/engine | crates/log) part "$1" rust_tests "${quick_packages[@]}" --lib ;;
+    crates/*) part "$1" rust_tests -p corndogs -p "corndogs-$(basename "$1")" --lib ;;
+    src) part "$1" rust_tests -p corndogs --lib ;;
+    tests/e2e/* | tests/cluster/*)
+        skip_unsupported_tests "$1"
+        part "$1" rust_tests "${quick_packages[@]}" --test "$(basename "$(dirname "$1")")" "$(basename "$1")::"
+        ;;
     rust)
         prerequisite "Build" build --bin corndogs
         part "$1" rust_tests -p corndogs-client
@@ -109,16 +118,23 @@ single_part() {
         ;;
     python) pytest_part "$1" clients/python/tests ;;
     clients) pytest_part "$1" tests/clients ;;
+    *.py | *.py::*) pytest_part "$1" "$1" ;;
     *) pytest_part "$1" "tests/python/$1" ;;
     esac
 }
 
-# pytest_part NAME DIRECTORY
+# pytest_part NAME PATH
 pytest_part() {
-    [ -d "$2" ] || { echo "error: unknown part: $1" >&2 && usage >&2 && exit 2; }
-    prerequisite "Packages" tests/install.sh "$venv" --full
-    prerequisite "Build" build --bin corndogs --example contract
-    part "$1" python_tests "$2"
+    [ -e "${2%%::*}" ] || { echo "error: unknown part: $1" >&2 && usage >&2 && exit 2; }
+    if $is_fast; then
+        prerequisite "Packages" tests/install.sh "$venv" --python
+        prerequisite "Build" cargo build
+        part "$1" run_pytest "${pytest_options[@]}" -m "not slow" "$2"
+    else
+        prerequisite "Packages" tests/install.sh "$venv" --full
+        prerequisite "Build" build --bin corndogs --example contract
+        part "$1" python_tests "$2"
+    fi
 }
 
 build() {
@@ -144,6 +160,7 @@ can_mount() {
 
 # skip_unsupported_tests [DIRECTORY]: a Rust test cannot report a skip itself, so its `ignore` attribute names what it needs.
 skip_unsupported_tests() {
+    ! $is_fast || return 0
     can_mount || skip_marked "needs permission to mount" "${1:-tests}"
     strace -o /dev/null true 2>/dev/null || skip_marked "needs strace" "${1:-tests}"
 }
@@ -157,11 +174,13 @@ skip_marked() {
 }
 
 rust_tests() {
+    local selection=("${rust_skips[@]}")
+    $is_fast || selection=(--include-ignored "${selection[@]}")
     if command -v cargo-nextest >/dev/null; then
-        cargo nextest run "$@" --test-threads "$threads" -- --include-ignored "${rust_skips[@]}"
+        cargo nextest run "$@" --test-threads "$threads" -- "${selection[@]}"
     else
         echo "cargo-nextest is not installed: the tests take longer, and their durations are not reported"
-        RUST_TEST_THREADS=$threads cargo test "$@" --no-fail-fast -- --include-ignored "${rust_skips[@]}"
+        RUST_TEST_THREADS=$threads cargo test "$@" --no-fail-fast -- "${selection[@]}"
     fi
 }
 
@@ -206,10 +225,12 @@ simulation() {
 }
 
 parts=
+is_fast=false
 for argument in "$@"; do
     case $argument in
     -h | --help) usage && exit ;;
     --install-system-packages) export INSTALL_SYSTEM_PACKAGES=true ;;
+    --fast) is_fast=true ;;
     *) parts+="${parts:+ }$argument" ;;
     esac
 done
@@ -232,6 +253,8 @@ unset PYTHONDONTWRITEBYTECODE
 # macOS allows only 256 open files by default.
 [ "$(ulimit -Sn)" != 256 ] || ulimit -Sn 4096 || true
 rm -f "${reports[@]}"
+
+! $is_fast || [[ $parts = [a-z]* ]] || { echo "error: --fast needs a part" >&2 && usage >&2 && exit 2; }
 
 case $parts in
 "") quick_tier ;;
