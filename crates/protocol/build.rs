@@ -1,5 +1,6 @@
 //! Compiles the protocol files with protox, so that no `protoc` is needed.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
@@ -20,7 +21,7 @@ const BASE64_ATTRIBUTE: &str = "#[serde(with = \"crate::proto::base64_json\")]";
 const TIME_ATTRIBUTE: &str =
     "#[serde(flatten, serialize_with = \"crate::proto::times_json::time\")]";
 /// Timestamps in responses, which JSON also shows as text.
-const TIMESTAMP_FIELDS: [&str; 41] = [
+const TIMESTAMP_FIELDS: &[&str] = &[
     "Task.submit_time",
     "Task.update_time",
     "Task.expires_at",
@@ -104,10 +105,16 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
         [PROTO_DIR],
     )?;
     std::fs::write(out.join("public.bin"), encode_descriptors(&public))?;
+    let names: BTreeSet<_> = TIMESTAMP_FIELDS
+        .iter()
+        .map(|path| field_name(path))
+        .collect();
+    let names = Vec::from_iter(names).join(", ");
+    std::fs::write(out.join("times.rs"), format!("times!({names});"))?;
     let shown = TIMESTAMP_FIELDS
-        .into_iter()
+        .iter()
         .fold(tonic_prost_build::configure(), |shown, time| {
-            let name = time.split('.').next_back().unwrap_or(time);
+            let name = field_name(time);
             let attribute =
                 format!("#[serde(flatten, serialize_with = \"crate::proto::times_json::{name}\")]");
             shown.field_attribute(format!(".corndogs.v1alpha1.{time}"), attribute)
@@ -115,6 +122,8 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
     shown
         .bytes(".")
         .btree_map(".")
+        // A test's fake server then needs no change for a new call.
+        .generate_default_stubs(true)
         // The JSON that the command line prints and reads; the gRPC encoding doesn't depend on it.
         .message_attribute(".corndogs.v1alpha1", DERIVE_SERIALIZE)
         .enum_attribute(".corndogs.v1alpha1.WorkAct.act", DERIVE_SERIALIZE)
@@ -163,6 +172,10 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
         .field_attribute("UpdateTasksRequest.payload", "#[serde(skip)]")
         .compile_fds(public)?;
     Ok(())
+}
+
+fn field_name(path: &str) -> &str {
+    path.rsplit('.').next().unwrap_or(path)
 }
 
 /// Compiles KEDA's external scaler protocol.

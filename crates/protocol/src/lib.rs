@@ -2,4 +2,5 @@
 
 pub mod now;
 pub mod proto;
+pub mod queue_settings;
 pub mod version;

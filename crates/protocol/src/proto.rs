@@ -109,31 +109,5 @@ pub mod times_json {
         };
     }
 
-    times!(
-        submit_time,
-        update_time,
-        expires_at,
-        not_before,
-        start_by,
-        time,
-        window_start,
-        window_end,
-        oldest_submit_time,
-        last_seen,
-        last_time,
-        read_at,
-        start,
-        paused_since,
-        next_tick,
-        last_tick,
-        last_skipped,
-        last_success,
-        since,
-        until,
-        done_at,
-        first_time,
-        last_failure,
-        claim_time,
-        deadline
-    );
+    include!(concat!(env!("OUT_DIR"), "/times.rs"));
 }

@@ -35,7 +35,7 @@ macro_rules! gates {
     };
 }
 
-// Old logs are replayed with these versions, so a released row never changes.
+// Old logs are replayed with these versions, so a released row never changes. Queue settings have theirs in `queue_settings`.
 gates! {
     2 CALLER_SCOPES "Idempotency keys and sessions are scoped to their callers."
     2 OPERATOR_HISTORY "Tasks record the operators who changed them."
@@ -139,7 +139,6 @@ gates! {
     8 STRICT_CANCEL "A handler can have every new operation receive its cancellation, and caught failures keep their error's state."
     8 FUNCTION_KEYS "A task that holds a unique key neither gets another function's payload nor becomes its child."
     8 DEFAULT_RETRY_CAPS "A backoff without a cap gets the default one, if the task has a client library's default attempts."
-    8 ACCEPTABLE_WAITS "A queue's settings include the wait that causes a notification."
     8 FAIR_SIGNAL_RECORDS "The audit log drops the most common signals first, and no signal evicts an operation."
 
     9 WAIT_TIMEOUT_COUNTS "The statistics distinguish the timeouts of waiting tasks from failed attempts."
@@ -150,6 +149,8 @@ gates! {
     9 ALIASED_KEYS "A submit replaces the payload of a task that has another name of its function."
     9 EXACT_JITTER "The default cap of a backoff adds no jitter."
     9 RESTORED_INCIDENTS "A cluster's restore separates the incidents from those of the backed-up cluster."
+    9 RESERVED_FIELD_SIZES "The size of a claim has a fixed reserve for each task's numbers, so a new field needs no gate."
+    9 TIME_LIMITS "The leader fails the attempts that exceed their queue's time limit."
 }
 
 /// Enables the test version in debug builds.

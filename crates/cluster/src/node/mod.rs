@@ -44,6 +44,7 @@ mod start;
 mod step_throttle;
 mod sweep;
 mod task_progress;
+mod time_limits;
 mod timers;
 mod version_gate;
 mod wait;

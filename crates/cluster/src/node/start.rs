@@ -119,6 +119,7 @@ impl Node {
         background::spawn(sweep::regroup(node.clone()));
         background::spawn(sweep::persist_time(node.clone()));
         background::spawn(super::timers::end_holds(node.clone()));
+        background::spawn(super::time_limits::enforce(node.clone()));
         if let Some(interval) = options.timeout_sweep {
             background::spawn(sweep::enforce_timeouts(node.clone(), interval));
         }

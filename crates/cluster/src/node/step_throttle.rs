@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::{Envelope, Node, NodeError};
 use crate::clock;
 use crate::proto::durable::command::Kind;
@@ -95,6 +97,28 @@ impl StepThrottle {
         self.owed = self.owed.saturating_sub(began - rested_from);
         self.adapt(limit, worked, ended - began, ended);
         outcome
+    }
+
+    /// Executes a command for these tasks, which are in uuid order, and returns the number that turned out not to be due.
+    pub(super) async fn execute_for_tasks(
+        &mut self,
+        node: &Node,
+        mut uuids: &[Bytes],
+        command: fn(Vec<Bytes>) -> Kind,
+    ) -> Result<u64, NodeError> {
+        let mut all_kept = 0;
+        while !uuids.is_empty() {
+            let step = |limit: u32| command(uuids.iter().take(limit as usize).cloned().collect());
+            let Outcome::Purged { tasks, kept, .. } =
+                self.execute(node, Envelope::default(), step).await?
+            else {
+                return Err(NodeError::unexpected_outcome());
+            };
+            all_kept += kept;
+            let examined = usize::try_from(tasks + kept).unwrap_or(usize::MAX);
+            uuids = uuids.get(examined..).unwrap_or_default();
+        }
+        Ok(all_kept)
     }
 
     /// The next step's pause and task limit.

@@ -14,8 +14,8 @@ use crate::store::rows::{Name, Timer};
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// A longer time between two checks means that the process was paused.
 const MAX_CHECK_GAP: Duration = Duration::from_millis(1500);
-/// After an outage, workers have this long to renew their holds.
-const RECONNECT_NS: i64 = 10_000_000_000;
+/// After an outage, workers have this long to renew their holds, and to report an attempt that is beyond its time limit.
+pub(super) const RECONNECT_NS: i64 = 10_000_000_000;
 
 /// A period in which this node has served as the leader.
 #[derive(Clone, Copy)]

@@ -8,26 +8,17 @@ use crate::proto::durable::{
 };
 use crate::queue::base::queue_scope;
 use crate::queue::effects_of;
+use corndogs_protocol::queue_settings::SCALARS;
 use corndogs_protocol::version;
 
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 22] = [
-    (
-        |kind| matches!(kind, Kind::SetQueue(set) if set.acceptable_wait_s() != 0),
-        version::ACCEPTABLE_WAITS,
-        "acceptable_wait requires cluster version 8; finish the upgrade of all nodes and retry",
-    ),
+const REQUIREMENTS: [Requirement; 18] = [
     (
         uses_strict_cancel,
         version::STRICT_CANCEL,
         "ON_CANCEL_STRICT requires cluster version 8; finish the upgrade of all nodes and retry",
-    ),
-    (
-        |kind| matches!(kind, Kind::SetQueue(set) if set.has_due_order()),
-        version::DUE_ORDER,
-        "due_order requires cluster version 8; finish the upgrade of all nodes and retry",
     ),
     (
         moves_or_reschedules,
@@ -48,16 +39,6 @@ const REQUIREMENTS: [Requirement; 22] = [
         uses_attempt_effects,
         version::ATTEMPT_EFFECTS,
         "FinishAttempt, unless_total, and a failure's payload and retry_at require cluster version 7; finish the upgrade of all nodes and retry",
-    ),
-    (
-        |kind| matches!(kind, Kind::SetQueue(set) if set.max_bytes() > 0 || set.dead_retention_s() > 0),
-        version::QUEUE_STORAGE_LIMITS,
-        "max_bytes and dead_retention require cluster version 7; finish the upgrade of all nodes and retry",
-    ),
-    (
-        |kind| matches!(kind, Kind::SetQueue(set) if set.payload_retention_s.is_some_and(|seconds| seconds != 0)),
-        version::KEPT_PAYLOADS,
-        "payload_retention requires cluster version 6; finish the upgrade of all nodes and retry",
     ),
     (
         uses_interval,
@@ -97,7 +78,7 @@ const REQUIREMENTS: [Requirement; 22] = [
     (
         uses_limit_options,
         version::LIMIT_OPTIONS,
-        "smooth, count_from_end, tiers, indefinite pauses and max_waiting_per_group require cluster version 5; finish the upgrade of all nodes and retry",
+        "smooth, count_from_end, tiers and indefinite pauses require cluster version 5; finish the upgrade of all nodes and retry",
     ),
     (
         uses_steps,
@@ -107,7 +88,7 @@ const REQUIREMENTS: [Requirement; 22] = [
     (
         uses_result_features,
         version::WORKFLOWS,
-        "keep_result, expires_in, unique_mode, after, before, runs, default_max_attempts and default_retry_backoff require the same version on all nodes; finish the upgrade and retry",
+        "keep_result, expires_in, unique_mode, after, before, runs and default_retry_backoff require the same version on all nodes; finish the upgrade and retry",
     ),
     (
         is_scoped_or_undo_cancel,
@@ -122,7 +103,7 @@ const REQUIREMENTS: [Requirement; 22] = [
     (
         uses_keyed_limits,
         version::LIMITS,
-        "limits, costs, fair, weights, order_by, dead_stops_order, pause_for and pause_reason require the same version on all nodes; finish the upgrade and retry",
+        "limits, costs, weights, order_by, pause_for and pause_reason require the same version on all nodes; finish the upgrade and retry",
     ),
 ];
 
@@ -159,7 +140,28 @@ impl Node {
                 return Err(NodeError::TooEarly(why.into()));
             }
         }
-        Ok(())
+        commands
+            .iter()
+            .try_for_each(|command| self.check_settings(command))
+    }
+
+    fn check_settings(&self, command: &Command) -> Result<(), NodeError> {
+        let Some(Kind::SetQueue(set)) = &command.kind else {
+            return Ok(());
+        };
+        let mut used = SCALARS
+            .iter()
+            .filter(|setting| setting.command.get(set).unwrap_or(0) != 0);
+        match used.find(|setting| !self.has(setting.gate)) {
+            None => Ok(()),
+            Some(setting) => {
+                let (name, version) = (setting.name, setting.gate.since);
+                let why = format!(
+                    "{name} requires cluster version {version}; finish the upgrade of all nodes and retry"
+                );
+                Err(NodeError::TooEarly(why))
+            }
+        }
     }
 }
 
@@ -188,7 +190,6 @@ fn uses_limit_options(kind: &Kind) -> bool {
                 || !set.tiers.is_empty()
         }
         Kind::PauseLimit(pause) => pause.pause_s == i64::MAX,
-        Kind::SetQueue(set) => set.max_waiting_per_group.is_some_and(|tasks| tasks > 0),
         _ => false,
     }
 }
@@ -275,10 +276,8 @@ fn uses_keyed_limits(kind: &Kind) -> bool {
             let orders = |order: &OrderBy| !order.keys.is_empty();
             set.pause_s > 0
                 || set.pause_reason.as_ref().is_some_and(|why| !why.is_empty())
-                || set.is_fair == Some(true)
                 || !set.weights.is_empty()
                 || set.order_by.as_ref().is_some_and(orders)
-                || set.dead_stops_order == Some(true)
         }
         _ => any_submit(kind, |submit| !submit.costs.is_empty()),
     }
@@ -328,7 +327,7 @@ fn uses_result_features(kind: &Kind) -> bool {
     };
     match kind {
         Kind::CancelRun(_) => true,
-        Kind::SetQueue(set) => set.default_max_attempts.is_some() || set.default_backoff.is_some(),
+        Kind::SetQueue(set) => set.default_backoff.is_some(),
         _ => any_submit(kind, asks),
     }
 }

@@ -104,7 +104,7 @@ pub(super) fn resume(store: &mut impl ViewMut) -> Result<(), StoreError> {
 }
 
 /// Whether earlier steps have deferred any work.
-pub(super) fn has_pending(view: &(impl View + ?Sized)) -> bool {
+pub(crate) fn has_pending(view: &(impl View + ?Sized)) -> bool {
     let has = |kind| view.documents().of_kind(kind).next().is_some();
     has(CHANGED_PARTS)
         || has(ENDED_STEPS)

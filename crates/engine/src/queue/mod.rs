@@ -278,6 +278,9 @@ fn plan_gated(
         Some(Kind::PurgeDead(purge)) if view.has(version::QUEUE_STORAGE_LIMITS) => {
             maintenance::purge_dead::step(view, now, &purge)
         }
+        Some(Kind::FailOverdue(overdue)) if view.has(version::TIME_LIMITS) => {
+            maintenance::time_limit::step(view, now, &overdue)
+        }
         Some(Kind::RecordIncidents(record)) if view.has(version::INCIDENTS) => {
             incidents::step(view, now, record)
         }

@@ -3,6 +3,7 @@
 use corndogs_clock::durations;
 use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::timestamp::format_timestamp;
+use corndogs_protocol::queue_settings::{SCALARS, Scalar, Unit};
 use corndogs_server::api::monitoring::archive_status::format_bytes;
 
 use crate::cli::commands::limit::queue_limits;
@@ -74,45 +75,36 @@ pub fn non_default_settings(settings: &QueueSettings) -> Vec<(&'static str, Stri
         ("fair", true_or_empty(settings.fair)),
         ("weights", weights.collect::<Vec<_>>().join(", ")),
         ("order_by", order_by.collect::<Vec<_>>().join("/")),
-        ("dead_stops_order", true_or_empty(settings.dead_stops_order)),
-        ("due_order", true_or_empty(settings.due_order)),
     ];
     pairs.extend(texts.into_iter().filter(|(_, text)| !text.is_empty()));
-    pairs.extend(queue_limits(settings).map(|(name, amount)| (name, amount.to_string())));
-    let numbers = [
-        ("max_waiting", settings.max_waiting),
-        ("max_waiting_per_group", settings.max_waiting_per_group),
-        ("max_attempts", settings.default_max_attempts),
-    ];
-    let lengths = [
-        ("default_timeout", settings.default_timeout),
-        ("default_claim_timeout", settings.default_claim_timeout),
-        ("retention", settings.retention),
-        ("dead_retention", settings.dead_retention),
-    ];
-    let numbers = numbers.map(|(name, number)| (name, number, number.to_string()));
-    let lengths = lengths.map(|(name, seconds)| (name, seconds, durations::compact(seconds)));
-    let given = numbers.into_iter().chain(lengths);
-    let given = given.filter(|(_, number, _)| *number != 0);
-    pairs.extend(given.map(|(name, _, text)| (name, text)));
-    if settings.max_bytes != 0 {
-        pairs.push(("max_bytes", format_bytes(settings.max_bytes.unsigned_abs())));
-    }
-    if settings.payload_retention != 0 {
-        pairs.push((
-            "payload_retention",
-            format_payload_retention(settings.payload_retention),
-        ));
-    }
-    if settings.acceptable_wait != 0 {
-        pairs.push((
-            "acceptable_wait",
-            format_payload_retention(settings.acceptable_wait),
-        ));
+    for setting in SCALARS {
+        match (setting.name, setting.response.get(settings)) {
+            ("max_in_flight", _) => pairs
+                .extend(queue_limits(settings).map(|(name, amount)| (name, amount.to_string()))),
+            ("fair" | "max_in_flight_per_group" | "max_claims_per_s", _) | (_, 0) => {}
+            (_, value) => pairs.push((setting_key(setting), format_value(setting.unit, value))),
+        }
     }
     let backoff = settings.default_retry_backoff.as_ref();
     pairs.extend(backoff.map(|backoff| ("retry_backoff", text_format::format_backoff(backoff))));
     pairs
+}
+
+/// A setting's name in the output. With hyphens, it is its flag.
+pub fn setting_key(setting: &Scalar) -> &'static str {
+    match setting.name {
+        "default_max_attempts" => "max_attempts",
+        name => name,
+    }
+}
+
+fn format_value(unit: Unit, value: i64) -> String {
+    match unit {
+        Unit::Switch => (value != 0).to_string(),
+        Unit::Count => value.to_string(),
+        Unit::Bytes => format_bytes(value.unsigned_abs()),
+        Unit::Seconds | Unit::SecondsOrOff => format_payload_retention(value),
+    }
 }
 
 pub fn format_payload_retention(seconds: i64) -> String {

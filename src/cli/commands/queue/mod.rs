@@ -2,6 +2,7 @@
 
 mod counts;
 mod display;
+mod flags;
 mod get;
 mod legacy_rate_limit;
 mod list;

@@ -6,7 +6,6 @@ pub mod monitoring;
 pub mod queues;
 
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -21,7 +20,8 @@ use corndogs::proto::cluster::{
 use corndogs::proto::v1alpha1::corndogs_service_server::{CorndogsService, CorndogsServiceServer};
 use corndogs::proto::v1alpha1::*;
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Request, Response, Status, Streaming, async_trait};
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response, Status, async_trait};
 
 /// The uuid of a task that doesn't exist; also the name of an empty queue.
 pub const NONE: &str = "none";
@@ -386,21 +386,6 @@ impl CorndogsService for FakeServer {
         Ok(Response::new(ExtendTaskResponse { task }))
     }
 
-    async fn rerun_task(&self, _: Request<RerunTaskRequest>) -> RpcResult<SubmitTaskResponse> {
-        Err(Status::unimplemented("as on a released server"))
-    }
-
-    async fn get_functions(
-        &self,
-        _: Request<GetFunctionsRequest>,
-    ) -> RpcResult<GetFunctionsResponse> {
-        Err(Status::unimplemented("as on a released server"))
-    }
-
-    async fn submit_each(&self, _: Request<SubmitEachRequest>) -> RpcResult<SubmitEachResponse> {
-        Err(Status::unimplemented("as on a released server"))
-    }
-
     async fn submit_tasks(
         &self,
         request: Request<SubmitTasksRequest>,
@@ -495,10 +480,6 @@ impl CorndogsService for FakeServer {
         let request = request.into_inner();
         let settings = QueueSettings {
             queue: request.queue,
-            payload_retention: 0,
-            max_bytes: 0,
-            dead_retention: 0,
-            paused_functions: Vec::new(),
             paused: request.paused.unwrap_or_default(),
             max_in_flight: request.max_in_flight.unwrap_or_default(),
             group_by: request.group_by.unwrap_or_default(),
@@ -515,11 +496,10 @@ impl CorndogsService for FakeServer {
             order_by: request.order_by,
             dead_stops_order: request.dead_stops_order.unwrap_or_default(),
             due_order: request.due_order.unwrap_or_default(),
-            acceptable_wait: 0,
             paused_until: request.pause_for * 1_000_000_000,
             pause_reason: request.pause_reason.unwrap_or_default(),
             max_waiting_per_group: request.max_waiting_per_group.unwrap_or_default(),
-            rate_limit: None,
+            ..QueueSettings::default()
         };
         let settings = Some(settings);
         Ok(Response::new(SetQueueResponse {
@@ -564,51 +544,6 @@ impl CorndogsService for FakeServer {
             figures: Some(figures),
             ..GetQueueResponse::default()
         }))
-    }
-
-    async fn begin_step(&self, _: Request<BeginStepRequest>) -> RpcResult<BeginStepResponse> {
-        Err(Status::unimplemented("as on a released server"))
-    }
-
-    async fn send_message(&self, _: Request<SendMessageRequest>) -> RpcResult<SendMessageResponse> {
-        Err(Status::unimplemented("as on a released server"))
-    }
-
-    async fn get_step(&self, _: Request<GetStepRequest>) -> RpcResult<GetStepResponse> {
-        Err(Status::unimplemented("as on a released server"))
-    }
-
-    async fn save_step(&self, _: Request<SaveStepRequest>) -> RpcResult<SaveStepResponse> {
-        Err(Status::unimplemented("as on a released server"))
-    }
-
-    async fn signal_task(&self, _: Request<SignalTaskRequest>) -> RpcResult<SignalTaskResponse> {
-        Err(Status::unimplemented("as on a released server"))
-    }
-
-    async fn suspend_task(&self, _: Request<SuspendTaskRequest>) -> RpcResult<SuspendTaskResponse> {
-        Err(Status::unimplemented("as on a released server"))
-    }
-
-    async fn release_task(&self, _: Request<ReleaseTaskRequest>) -> RpcResult<ReleaseTaskResponse> {
-        Err(Status::unimplemented("as on a released server"))
-    }
-
-    async fn get_steps(&self, _: Request<GetStepsRequest>) -> RpcResult<GetStepsResponse> {
-        Err(Status::unimplemented("as on a released server"))
-    }
-
-    async fn list_connected_workers(
-        &self,
-        _: Request<ListConnectedWorkersRequest>,
-    ) -> RpcResult<ListConnectedWorkersResponse> {
-        Err(Status::unimplemented("as on a released server"))
-    }
-
-    type WorkStream = tokio_stream::Pending<Result<WorkResponse, Status>>;
-
-    async fn work(&self, _: Request<Streaming<WorkRequest>>) -> RpcResult<Self::WorkStream> {
-        Err(Status::unimplemented("no streams here"))
     }
 
     async fn list_queue_settings(
@@ -661,13 +596,6 @@ impl ClusterService for FakeServer {
         }
     }
 
-    async fn test_notification(
-        &self,
-        _: Request<TestNotificationRequest>,
-    ) -> RpcResult<TestNotificationResponse> {
-        Err(Status::unimplemented(""))
-    }
-
     async fn who_am_i(&self, _: Request<WhoAmIRequest>) -> RpcResult<WhoAmIResponse> {
         Ok(Response::new(WhoAmIResponse::default()))
     }
@@ -713,10 +641,7 @@ impl ClusterService for FakeServer {
         Ok(Response::new(NoteBackupResponse {}))
     }
 
-    type BackupStream =
-        Pin<Box<dyn tokio_stream::Stream<Item = Result<BackupChunk, Status>> + Send>>;
-
-    async fn backup(&self, _: Request<BackupRequest>) -> RpcResult<Self::BackupStream> {
+    async fn backup(&self, _: Request<BackupRequest>) -> RpcResult<BoxStream<BackupChunk>> {
         let mut chunks = vec![
             Ok(BackupChunk { data: "ab".into() }),
             Ok(BackupChunk { data: "c".into() }),

@@ -11,9 +11,8 @@ use bytes::Bytes;
 use super::INTERVAL;
 use crate::node::list::SCAN_CHUNK_TASKS;
 use crate::node::step_throttle::StepThrottle;
-use crate::node::{Envelope, Node, NodeError};
+use crate::node::{Node, NodeError};
 use crate::proto::durable::{Filter, PurgeDead, command::Kind};
-use crate::queue::Outcome;
 use crate::queue::maintenance::purge_dead;
 use crate::read::list::{Order, Scope, Search};
 use crate::store::View;
@@ -98,7 +97,8 @@ async fn scan(
                 }
             }
         }
-        if purge(node, steps, &due).await? > 0 {
+        let purge = |uuids| Kind::PurgeDead(PurgeDead { uuids });
+        if steps.execute_for_tasks(node, &due, purge).await? > 0 {
             // The log's time may be behind this node's.
             next_due_ns = 0;
         }
@@ -109,28 +109,4 @@ async fn scan(
                 .saturating_add_unsigned(pause_ns.max(next_due_ns.unsigned_abs())));
         }
     }
-}
-
-/// Returns the number of tasks that turned out not to be due.
-async fn purge(
-    node: &Node,
-    steps: &mut StepThrottle,
-    mut uuids: &[Bytes],
-) -> Result<u64, NodeError> {
-    let mut all_kept = 0;
-    while !uuids.is_empty() {
-        let step = |limit: u32| {
-            let uuids = uuids.iter().take(limit as usize).cloned().collect();
-            Kind::PurgeDead(PurgeDead { uuids })
-        };
-        let Outcome::Purged { tasks, kept, .. } =
-            steps.execute(node, Envelope::default(), step).await?
-        else {
-            return Err(NodeError::unexpected_outcome());
-        };
-        all_kept += kept;
-        let examined = usize::try_from(tasks + kept).unwrap_or(usize::MAX);
-        uuids = uuids.get(examined..).unwrap_or_default();
-    }
-    Ok(all_kept)
 }

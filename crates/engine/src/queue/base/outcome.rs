@@ -90,9 +90,9 @@ pub enum Outcome {
         /// Where the next step starts, or `None` if no due task remains.
         resume: Option<Deadline>,
     },
-    /// One step of deleting archived or dead tasks.
+    /// One step of deleting archived or dead tasks, or of failing overdue attempts.
     Purged {
-        /// How many tasks it deleted.
+        /// How many tasks it deleted or failed.
         tasks: u64,
         /// How many tasks it kept, because they are parts of live joins or are not due.
         kept: u64,

@@ -1,5 +1,6 @@
 //! Helpers shared by the steps of all commands.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -94,4 +95,33 @@ pub(crate) fn parse_uuid(bytes: &Bytes) -> Result<Uuid, Rejection> {
     Uuid::from_slice(bytes).map_err(|_| Rejection::Malformed {
         reason: "its uuid is not 16 bytes long",
     })
+}
+
+/// Plans a change for each of the listed live tasks, in uuid order. The step ends early if they are large.
+pub(crate) fn for_each_listed(
+    view: &impl View,
+    uuids: &[Bytes],
+    plan: impl Fn(Arc<Task>, &mut PayloadBudget) -> Option<Change>,
+) -> Result<Step, StoreError> {
+    let mut uuids = match uuids
+        .iter()
+        .map(parse_uuid)
+        .collect::<Result<BTreeSet<_>, _>>()
+    {
+        Ok(uuids) => uuids,
+        Err(rejection) => return Ok(reject(rejection)),
+    };
+    let (mut changes, mut kept) = (Vec::new(), 0);
+    let mut budget = PayloadBudget::for_step(view);
+    while !budget.is_spent()
+        && let Some(uuid) = uuids.pop_first()
+    {
+        let task = view.live(uuid)?.inspect(|task| budget.charge(task));
+        match task.and_then(|task| plan(task, &mut budget)) {
+            Some(change) => changes.push(change),
+            None => kept += 1,
+        }
+    }
+    let (tasks, more) = (changes.len() as u64, !uuids.is_empty());
+    Ok((Outcome::Purged { tasks, kept, more }, changes))
 }

@@ -4,6 +4,7 @@ use super::holds;
 use crate::now::Now;
 use crate::proto::durable::{Claim, HandlerReport, HandlerState, Target};
 use crate::queue::limits::{consumption, queue_limits};
+use crate::queue::maintenance::time_limit;
 use crate::queue::rules::release::RetryPolicy;
 use crate::queue::rules::skipped::MAX_WAIT_FOR_STOPPED_NS;
 use crate::store::View;
@@ -15,6 +16,7 @@ pub(crate) fn begin_attempt(view: &impl View, claim: &Claim, before: &Task, extr
     if !view.has(version::HANDLER_REPORTS) {
         return;
     }
+    extras.run_since_ns = time_limit::start_ns(view, &before.queue);
     let is_limited = consumption::applicable_limits(view, before)
         .next()
         .is_some();
@@ -77,6 +79,12 @@ pub(crate) fn record(view: &impl View, now: Now, task: &mut Task, report: Handle
         (extras.handler.stage, extras.handler.max_attempts) = (stage, max_attempts);
         if stage == HandlerStage::Running {
             extras.handler.started_ns = now.wall_ns.saturating_sub(report.run_time_ns);
+            extras.run_since_ns = match time_limit::start_ns(view, &task.queue) {
+                0 => 0,
+                now_ns => extras
+                    .run_since_ns
+                    .max(now_ns.saturating_sub(report.run_time_ns)),
+            };
             if let Some(lost) = &mut extras.lost_leases {
                 (lost.attempt, lost.reservations) = (0, 0);
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use corndogs_protocol::queue_settings::SCALARS;
 use prost::Message;
 
 use super::set_limit::check_settings;
@@ -184,43 +185,32 @@ fn document_change(
 
 /// Removes the fields that other nodes may not support yet.
 fn strip_unsupported_fields(view: &impl View, mut set: SetQueue) -> SetQueue {
-    if !view.has(version::DUE_ORDER) {
-        set.has_due_order = None;
-    }
-    if !view.has(version::ACCEPTABLE_WAITS) {
-        set.acceptable_wait_s = None;
-    }
-    if !view.has(version::QUEUE_STORAGE_LIMITS) {
-        (set.max_bytes, set.dead_retention_s) = (None, None);
-    }
-    if !view.has(version::KEPT_PAYLOADS) {
-        set.payload_retention_s = None;
-    }
-    if !view.has(version::LIMIT_OPTIONS) {
-        set.max_waiting_per_group = None;
+    for setting in SCALARS.iter().filter(|setting| !view.has(setting.gate)) {
+        setting.command.set(&mut set, None);
     }
     if !view.has(version::LIMITS) {
         set = SetQueue {
             pause_s: 0,
             pause_reason: None,
-            is_fair: None,
             weights: BTreeMap::new(),
             order_by: None,
-            dead_stops_order: None,
             ..set
         };
     }
-    match view.has(version::RETRY_DEFAULTS) {
-        true => set,
-        false => SetQueue {
-            default_max_attempts: None,
-            default_backoff: None,
-            ..set
-        },
+    if !view.has(version::RETRY_DEFAULTS) {
+        set.default_backoff = None;
     }
+    set
 }
 
 fn merge_settings(mut settings: QueueSettings, now: Now, set: SetQueue) -> QueueSettings {
+    for setting in SCALARS {
+        if let Some(value) = setting.command.get(&set) {
+            setting
+                .stored
+                .set(&mut settings, value.max(*setting.range().start()));
+        }
+    }
     match set.is_paused {
         Some(true) => {
             if !settings.is_paused {
@@ -237,7 +227,6 @@ fn merge_settings(mut settings: QueueSettings, now: Now, set: SetQueue) -> Queue
         settings.pause_reason = reason;
     }
     settings.group_by = set.group_by.unwrap_or(settings.group_by);
-    settings.is_fair = set.is_fair.unwrap_or(settings.is_fair);
     for (group, weight) in set.weights {
         let group = group_key::join([group.as_str()]);
         match weight {
@@ -248,42 +237,6 @@ fn merge_settings(mut settings: QueueSettings, now: Now, set: SetQueue) -> Queue
     if let Some(order_by) = set.order_by {
         settings.order_by = order_by.keys;
     }
-    settings.dead_stops_order = set.dead_stops_order.unwrap_or(settings.dead_stops_order);
-    settings.has_due_order = set.has_due_order.unwrap_or(settings.has_due_order);
-    let numbers = [
-        (&mut settings.max_in_flight, set.max_in_flight),
-        (
-            &mut settings.max_in_flight_per_group,
-            set.max_in_flight_per_group,
-        ),
-        (&mut settings.max_claims_per_s, set.max_claims_per_s),
-        (&mut settings.max_waiting, set.max_waiting),
-        (&mut settings.max_bytes, set.max_bytes),
-        (
-            &mut settings.max_waiting_per_group,
-            set.max_waiting_per_group,
-        ),
-    ];
-    for (number, given) in numbers {
-        *number = given.unwrap_or(*number);
-    }
-    let signed = [
-        (&mut settings.default_timeout_s, set.default_timeout_s),
-        (
-            &mut settings.default_claim_timeout_s,
-            set.default_claim_timeout_s,
-        ),
-        (&mut settings.retention_s, set.retention_s),
-        (&mut settings.dead_retention_s, set.dead_retention_s),
-        (&mut settings.default_max_attempts, set.default_max_attempts),
-    ];
-    for (number, given) in signed {
-        *number = given.map_or(*number, |given| given.max(0));
-    }
-    settings.payload_retention_s = set
-        .payload_retention_s
-        .unwrap_or(settings.payload_retention_s);
-    settings.acceptable_wait_s = set.acceptable_wait_s.unwrap_or(settings.acceptable_wait_s);
     if let Some(backoff) = set.default_backoff {
         settings.default_backoff = Some(backoff).filter(|backoff| backoff.initial_s > 0);
     }

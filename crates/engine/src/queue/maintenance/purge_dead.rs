@@ -3,15 +3,12 @@
 //! Joins, runs and parents see an ordinary cancellation. The task's own handler does not, because a clean-up must not
 //! start a compensation long after the failure.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::now::Now;
 use crate::proto::durable::PurgeDead;
-use crate::queue::Outcome;
 use crate::queue::base::interned_names;
-use crate::queue::base::payloads::PayloadBudget;
-use crate::queue::base::step::{Step, parse_uuid, reject};
+use crate::queue::base::step::{Step, for_each_listed};
 use crate::queue::rules::archive::to_archived;
 use crate::queue::rules::transition;
 use crate::store::rows::{Task, TransitionKind};
@@ -39,21 +36,10 @@ fn is_due(view: &impl View, task: &Task, now: Now) -> bool {
 
 /// Checks each task again, because it or its queue's settings may have changed since the leader selected it.
 pub(crate) fn step(view: &impl View, now: Now, purge: &PurgeDead) -> Result<Step, StoreError> {
-    let uuids: Result<BTreeSet<_>, _> = purge.uuids.iter().map(parse_uuid).collect();
-    let mut uuids = match uuids {
-        Ok(uuids) => uuids,
-        Err(rejection) => return Ok(reject(rejection)),
-    };
-    let (mut changes, mut kept) = (Vec::new(), 0);
-    let mut budget = PayloadBudget::for_step(view);
-    while !budget.is_spent()
-        && let Some(uuid) = uuids.pop_first()
-    {
-        let task = view.live(uuid)?.inspect(|task| budget.charge(task));
-        let Some(before) = task.filter(|task| is_due(view, task, now)) else {
-            kept += 1;
-            continue;
-        };
+    for_each_listed(view, &purge.uuids, |before, budget| {
+        if !is_due(view, &before, now) {
+            return None;
+        }
         budget.charge_steps(&before);
         let after = to_archived(
             now,
@@ -62,8 +48,6 @@ pub(crate) fn step(view: &impl View, now: Now, purge: &PurgeDead) -> Result<Step
             interned_names::canceled(),
         );
         let after = Arc::new(transition::with_operator(view, after, OPERATOR));
-        changes.push(Change::Cancel { before, after });
-    }
-    let (tasks, more) = (changes.len() as u64, !uuids.is_empty());
-    Ok((Outcome::Purged { tasks, kept, more }, changes))
+        Some(Change::Cancel { before, after })
+    })
 }

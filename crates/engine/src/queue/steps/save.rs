@@ -5,6 +5,7 @@ use super::{failures, published, timeouts};
 use crate::proto::durable::{BeginStep, OnCancel, SaveStep, Signal, Target};
 use crate::queue::base::lookup::{Lookup, find_target, load_indexed};
 use crate::queue::base::step::Step;
+use crate::queue::maintenance::time_limit;
 use crate::queue::rules::unique_keys;
 use crate::queue::{Outcome, Rejection};
 use crate::store::rows::{
@@ -163,6 +164,13 @@ fn save_value(editor: &mut StepEditor, save: &SaveStep) -> Result<(), EditError>
     editor.check_fits(&save.name, save.value.len())?;
     if !save.is_marker && !save.has_diverged {
         editor.record_progress();
+    }
+    let start_ns = time_limit::start_ns(editor.view, &editor.task.queue);
+    if start_ns != editor.task.extras.run_since_ns {
+        editor
+            .task
+            .extras
+            .edit(|extras| extras.run_since_ns = start_ns);
     }
     editor.state.reports_caught |= save.is_marker;
     if let Some(retention) = save.retention.filter(|_| save.is_published) {

@@ -268,6 +268,7 @@ impl Model {
             | Kind::PurgePayloads(_)
             | Kind::DiscardValues(_)
             | Kind::PurgeDead(_)
+            | Kind::FailOverdue(_)
             | Kind::RecordIncidents(_)
             | Kind::CancelRun(_) => ModelResponse::Task(None),
         }

@@ -166,6 +166,8 @@ rare_fields! {
     ReturnStates return_states: Option<Box<(Name, Name)>>;
     /// The retries of its current claim that may have received it.
     ClaimRetries claim_retries: u64;
+    /// When its attempt started or last saved a step, steady time, if its queue had a time limit then.
+    RunSince run_since_ns: i64;
 }
 
 impl Extras {

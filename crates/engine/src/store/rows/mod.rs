@@ -73,4 +73,4 @@ pub use steps::{
     StepSource, StepState, StepTotals, StepValue, ValueDetails, WaitDetails,
 };
 pub use table::Table;
-pub use task::{CachedHash, DEAD, EXPIRED, LEASE_EXPIRED, Task, answered};
+pub use task::{CachedHash, DEAD, EXPIRED, LEASE_EXPIRED, TIME_LIMIT_EXCEEDED, Task, answered};

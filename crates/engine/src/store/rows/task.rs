@@ -27,6 +27,8 @@ pub const DEAD: &str = "dead";
 pub const EXPIRED: &str = "expired";
 /// The error of an attempt whose lease expired.
 pub const LEASE_EXPIRED: &str = "lease expired: worker lost or not responding";
+/// The start of the error of an attempt that the server ended at its queue's time limit.
+pub const TIME_LIMIT_EXCEEDED: &str = "the attempt exceeded its queue's time limit";
 
 /// A stored task, live or archived. An archived task has no payload.
 ///
@@ -126,13 +128,13 @@ impl Task {
         steps.is_some_and(|steps| self.attempt > 0 && steps.suspended_attempt == self.attempt)
     }
 
-    /// Whether its last error is the server's own, for an expired lease; `None` if it has no error.
+    /// Whether its last error is the server's own, for an attempt that has timed out; `None` if it has no error.
     pub fn is_lease_expired(&self) -> Option<bool> {
         let error = &self.extras.last_error;
         let mut kinds = self.history.newest_first().map(|one| one.kind);
         let ends = [TransitionKind::Failed, TransitionKind::TimedOut];
         (!error.is_empty()).then(|| {
-            error.starts_with(LEASE_EXPIRED)
+            (error.starts_with(LEASE_EXPIRED) || error.starts_with(TIME_LIMIT_EXCEEDED))
                 && kinds.find(|kind| ends.contains(kind)) != Some(TransitionKind::Failed)
         })
     }

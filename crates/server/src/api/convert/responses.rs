@@ -48,8 +48,7 @@ pub fn optional_task(row: Option<&TaskRow>) -> Result<Option<api::Task>, Status>
     row.map(task_to_proto).transpose()
 }
 
-/// Converts the rest of a task. `queue::base::response_size` computes the encoded size of this message, so
-/// new fields must be added there too.
+/// Converts the rest of a task. `queue::base::response_size` bounds the encoded size of this message.
 pub fn task_without_payload(row: &TaskRow) -> api::Task {
     let task: &Task = row;
     let expires_at = match row {

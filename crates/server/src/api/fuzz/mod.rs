@@ -360,7 +360,7 @@ pub fn assert_short_error(status: &Status) {
     );
 }
 
-/// The encoded response to an outcome. Checks that `response_bytes` predicts its size.
+/// The encoded response to an outcome. Checks that `response_bytes` bounds its size.
 fn encode_outcome(outcome: Outcome) -> Result<Vec<u8>, String> {
     let refused = |status: Status| {
         assert_short_error(&status);
@@ -396,7 +396,7 @@ fn encode_outcome(outcome: Outcome) -> Result<Vec<u8>, String> {
     }
     .encode_to_vec();
     if let [TaskRow::Live(task)] = &tasks[..] {
-        assert_eq!(response_size::response_bytes(task), encoded.len() as u64);
+        assert!(response_size::response_bytes(task) >= encoded.len() as u64);
     }
     Ok(encoded)
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use corndogs_protocol::queue_settings::{self, SCALARS};
 use tonic::Status;
 
 use super::groups;
@@ -28,10 +29,6 @@ use crate::read::attention::StatusCounts;
 use crate::store::View;
 use crate::store::controls::MAX_WEIGHTS;
 
-/// The maximum number of tasks, bytes or seconds in a queue's settings.
-const MAX_LIMIT: i64 = 1 << 40;
-/// The maximum `max_claims_per_s`: one claim per microsecond.
-const MAX_CLAIMS_PER_S: i64 = 1_000_000;
 /// The maximum weight of a group.
 const MAX_WEIGHT: i64 = 1000;
 /// The maximum number of queues in one response.
@@ -103,69 +100,33 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
     if let Some(group_by) = &request.group_by {
         validate::name("group_by", group_by)?;
     }
-    let limit = |field, number: Option<i64>, highest| {
-        let number = number.map(|number| {
-            validate_range(field, number, highest)?;
-            Ok(number.unsigned_abs())
-        });
-        number.transpose()
-    };
     if let Some(backoff) = &request.default_retry_backoff
         && backoff.initial != 0
     {
         validate::backoff("default_retry_backoff", backoff)?;
     }
-    let signed = |field, number: Option<i64>| {
-        let checked = number.map(|number| validate_range(field, number, MAX_LIMIT));
-        checked.transpose().map(|_| number)
-    };
     validate_pause_for("pause_for", request.pause_for, request.paused())?;
-    let payload_retention = request.payload_retention();
-    validate::range("payload_retention", -1..=MAX_LIMIT, payload_retention)?;
-    let wait = request.acceptable_wait();
-    validate::range("acceptable_wait", -1..=validate::MAX_RETRY_S, wait)?;
     if let Some(reason) = &request.pause_reason {
         validate::name("pause_reason", reason)?;
     }
+    let mut scalars = durable::SetQueue::default();
+    for setting in SCALARS {
+        let value = setting.request.get(&request);
+        validate::range(setting.name, setting.range(), value.unwrap_or(0))?;
+        setting.command.set(&mut scalars, value);
+    }
     Ok(durable::SetQueue {
-        max_in_flight: limit("max_in_flight", request.max_in_flight, MAX_LIMIT)?,
-        max_in_flight_per_group: limit(
-            "max_in_flight_per_group",
-            request.max_in_flight_per_group,
-            MAX_LIMIT,
-        )?,
-        max_claims_per_s: limit(
-            "max_claims_per_s",
-            request.max_claims_per_s,
-            MAX_CLAIMS_PER_S,
-        )?,
-        max_waiting: limit("max_waiting", request.max_waiting, MAX_LIMIT)?,
-        max_waiting_per_group: limit(
-            "max_waiting_per_group",
-            request.max_waiting_per_group,
-            MAX_LIMIT,
-        )?,
-        max_bytes: limit("max_bytes", request.max_bytes, MAX_LIMIT)?,
-        dead_retention_s: signed("dead_retention", request.dead_retention)?,
-        default_timeout_s: signed("default_timeout", request.default_timeout)?,
-        default_claim_timeout_s: signed("default_claim_timeout", request.default_claim_timeout)?,
-        payload_retention_s: request.payload_retention,
-        retention_s: signed("retention", request.retention)?,
-        default_max_attempts: signed("default_max_attempts", request.default_max_attempts)?,
         default_backoff: request.default_retry_backoff.map(translate_backoff),
         queue: request.queue,
         is_paused: request.paused,
         group_by: request.group_by,
         pause_s: request.pause_for,
         pause_reason: request.pause_reason,
-        is_fair: request.fair,
         weights: parse_weights(request.weights)?,
         order_by: parse_order_by(request.order_by)?,
-        dead_stops_order: request.dead_stops_order,
-        has_due_order: request.due_order,
-        acceptable_wait_s: request.acceptable_wait,
         rate_limit: request.rate_limit.map(parse_rate).transpose()?,
         pause_function: request.pause_function.map(parse_pause).transpose()?,
+        ..scalars
     })
 }
 
@@ -195,7 +156,7 @@ fn parse_pause(pause: api::PauseFunction) -> CheckResult<durable::PauseFunction>
 }
 
 fn parse_rate(api::RateLimit { amount, per }: api::RateLimit) -> CheckResult<durable::RateLimit> {
-    validate_range("rate_limit.amount", amount, MAX_LIMIT)?;
+    validate_range("rate_limit.amount", amount, queue_settings::MAX)?;
     validate::range("rate_limit.per", amount.min(1)..=validate::MAX_RETRY_S, per)?;
     Ok(durable::RateLimit {
         amount: amount.unsigned_abs(),
@@ -301,35 +262,24 @@ pub(crate) fn settings_to_proto(
         paused_until: pause_end(pause.until_ns),
         reason: pause.reason.clone(),
     });
+    let mut scalars = api::QueueSettings::default();
+    for setting in SCALARS {
+        setting.response.set(&mut scalars, setting.stored.get(kept));
+    }
     api::QueueSettings {
         queue: queue.to_owned(),
         paused: kept.is_paused,
-        max_in_flight: saturating_i64(kept.max_in_flight),
         group_by: kept.group_by.clone(),
-        max_in_flight_per_group: saturating_i64(kept.max_in_flight_per_group),
-        max_claims_per_s: saturating_i64(kept.max_claims_per_s),
-        max_waiting: saturating_i64(kept.max_waiting),
-        max_waiting_per_group: saturating_i64(kept.max_waiting_per_group),
-        max_bytes: saturating_i64(kept.max_bytes),
-        dead_retention: kept.dead_retention_s,
-        default_timeout: kept.default_timeout_s,
-        default_claim_timeout: kept.default_claim_timeout_s,
-        retention: kept.retention_s,
-        payload_retention: kept.payload_retention_s,
-        default_max_attempts: kept.default_max_attempts,
         default_retry_backoff: kept
             .default_backoff
             .map(|backoff| responses::backoff_to_proto(backoff.into())),
-        fair: kept.is_fair,
         weights: responses::units_to_proto(&kept.weights),
         order_by: kept.order_by.clone(),
-        dead_stops_order: kept.dead_stops_order,
-        due_order: kept.has_due_order,
-        acceptable_wait: kept.acceptable_wait_s,
         paused_until: pause_end(kept.paused_until_ns),
         paused_functions: functions.collect(),
         pause_reason: kept.pause_reason.clone(),
         rate_limit: rate_to_proto(rate),
+        ..scalars
     }
 }
 
@@ -471,11 +421,11 @@ mod tests {
                 ..Default::default()
             },
             api::SetQueueRequest {
-                max_claims_per_s: Some(MAX_CLAIMS_PER_S + 1),
+                max_claims_per_s: Some(1_000_001),
                 ..Default::default()
             },
             api::SetQueueRequest {
-                retention: Some(MAX_LIMIT + 1),
+                retention: Some(queue_settings::MAX + 1),
                 ..Default::default()
             },
             api::SetQueueRequest {

@@ -4,6 +4,7 @@
 use std::any::type_name;
 use std::sync::LazyLock;
 
+use corndogs_protocol::queue_settings::{SCALARS, Scalar, Unit};
 use prost::Message;
 use prost_reflect::{DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor};
 use serde::Deserializer;
@@ -82,14 +83,21 @@ pub fn time_field_kind(field: &str) -> Option<TimeFieldKind> {
         "submittedfrom" | "submittedbefore" | "updatedfrom" | "updatedbefore" => {
             TimeFieldKind::Time
         }
-        "cap" | "initial" | "expiresin" | "pausefor" | "per" | "retention" | "retryafter"
-        | "steplengths" | "ttl" | "payloadretention" | "deadretention" | "acceptablewait" => {
-            TimeFieldKind::Seconds
-        }
+        "cap" | "initial" | "expiresin" | "pausefor" | "per" | "retryafter" | "steplengths"
+        | "ttl" => TimeFieldKind::Seconds,
         "waitms" | "agems" => TimeFieldKind::Milliseconds,
-        name if name.ends_with("timeout") => TimeFieldKind::Seconds,
+        name if name.ends_with("timeout") || is_duration_setting(name) => TimeFieldKind::Seconds,
         _ => return None,
     })
+}
+
+fn is_duration_setting(name: &str) -> bool {
+    let is_duration =
+        |setting: &&Scalar| matches!(setting.unit, Unit::Seconds | Unit::SecondsOrOff);
+    SCALARS
+        .iter()
+        .filter(is_duration)
+        .any(|setting| normalize_name(setting.name) == name)
 }
 
 /// Removes the case and separators from a name, so that its spellings compare equal.
@@ -145,15 +153,14 @@ mod tests {
 
     use super::*;
 
-    /// Numeric request fields that are neither timestamps nor durations.
-    const NON_TIME_FIELDS: [&str; 28] = [
+    /// Numeric request fields that are neither timestamps nor durations, apart from queue settings.
+    const NON_TIME_FIELDS: &[&str] = &[
         "after_revision",
         "amount",
         "attempt",
         "before",
         "count",
         "credit",
-        "default_max_attempts",
         "done",
         "factor_percent",
         "fallback_max_attempts",
@@ -161,14 +168,8 @@ mod tests {
         "jitter_percent",
         "limit",
         "max_attempts",
-        "max_bytes",
-        "max_claims_per_s",
-        "max_in_flight",
-        "max_in_flight_per_group",
         "max_payload_bytes",
         "max_tasks",
-        "max_waiting",
-        "max_waiting_per_group",
         "priority",
         // Only workers send this time, so it takes no unit.
         "run_time_us",
@@ -202,6 +203,7 @@ mod tests {
             seen.push(message);
         }
         unknown.retain(|name| !NON_TIME_FIELDS.contains(&&**name));
+        unknown.retain(|name| SCALARS.iter().all(|setting| setting.name != name));
         unknown.sort();
         unknown.dedup();
         assert!(unknown.is_empty(), "{unknown:?}");

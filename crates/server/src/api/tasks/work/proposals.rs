@@ -17,6 +17,7 @@ use crate::api::request::backend::Backend;
 use crate::clock;
 use crate::proto::durable::{Command, Extend, HandlerReport, HandlerState, command::Kind};
 use crate::proto::v1alpha1::{WorkAct, WorkAnswer};
+use crate::queue::maintenance::time_limit;
 use crate::store::View;
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{HandlerStage, Task};
@@ -321,10 +322,23 @@ fn defer_receipt(backend: &Backend, receipts: &mut Receipts, command: &mut Comma
     }
     // A worker counts a lease from the task's arrival, so after a slow delivery, its first heartbeat would be too late.
     let now_ns = backend.node.clock().now().steady_ns;
-    let age_ns =
-        task_of(backend, extend).map_or(0, |task| now_ns.saturating_sub(task.timed_from.steady_ns));
+    let task = task_of(backend, extend);
+    let age_ns = task
+        .as_ref()
+        .map_or(0, |task| now_ns.saturating_sub(task.timed_from.steady_ns));
     if extend.timeout_s > 0 && age_ns > extend.timeout_s.saturating_mul(NS_PER_S / 2) {
         extend.only_handler = false;
+        return false;
+    }
+    // A time limit applies only once the start is in the log.
+    let is_limited = |task: Arc<Task>| {
+        backend
+            .node
+            .read_local(|view| Ok(time_limit::of_queue(view, &task.queue) > 0))
+    };
+    if state_in(extend) == Some(HandlerState::Running)
+        && task.is_some_and(|task| is_limited(task).unwrap_or(false))
+    {
         return false;
     }
     receipts.defer_start(std::mem::take(extend), clock::monotonic());

@@ -1,5 +1,5 @@
-//! Computes a task's encoded size in a public response, which limits how many tasks one call claims.
-//! `api::tasks::batch` tests that every field is counted.
+//! The size that cluster versions 1 to 8 count for a claimed task: the exact size of the fields that they know. Old logs are
+//! replayed with it, so it never changes.
 
 use std::collections::BTreeMap;
 
@@ -17,19 +17,16 @@ const MAX_UNCOUNTED_BYTES: u64 = 600;
 const MAX_FAILURES_BYTES: u64 = 12;
 /// The size of `is_lease_expired`, which every task with an error has.
 const EXPIRY_FIELD_BYTES: usize = 3;
+/// The most bytes that the fields of later versions add. They have this part of the reserve of those versions.
+const LATER_FIELDS_BYTES: u64 = 300;
 
-/// The encoded size of a live task in a public response that lists several tasks.
-pub fn response_bytes(task: &Task) -> u64 {
+/// The encoded size of fields 1 to 34.
+fn response_bytes(task: &Task) -> u64 {
     let expiry_len = EXPIRY_FIELD_BYTES * usize::from(!task.extras.last_error.is_empty());
     item_len(base_fields_len(task) + added_fields_len(task) + step_fields_len(task) + expiry_len)
 }
 
-/// A task's size as the given cluster version counts it when deciding how many tasks one call claims.
-///
-/// Every node must compute the same number for a log entry, whichever binary it runs. A new task field is therefore
-/// counted only from the next cluster version on, in a separate function, and [`uncounted_bytes`] compensates for it
-/// until then.
-pub(crate) fn counted_bytes(version: u32, task: &Task) -> u64 {
+pub(super) fn counted_bytes(version: u32, task: &Task) -> u64 {
     match version {
         _ if !version::ADDED_FIELD_SIZES.is_in(version) => item_len(base_fields_len(task)),
         _ if !version::STEP_FIELD_SIZES.is_in(version) => {
@@ -42,8 +39,7 @@ pub(crate) fn counted_bytes(version: u32, task: &Task) -> u64 {
     }
 }
 
-/// The most bytes by which a task can exceed the size that the given cluster version counts.
-pub fn uncounted_bytes(version: u32) -> u64 {
+pub(super) fn uncounted_bytes(version: u32) -> u64 {
     let added = [
         (version::ADDED_FIELD_SIZES, MAX_UNCOUNTED_BYTES),
         (version::STEP_FIELD_SIZES, MAX_FAILURES_BYTES),
@@ -51,7 +47,7 @@ pub fn uncounted_bytes(version: u32) -> u64 {
         (version::EXPIRY_FIELD_SIZE, EXPIRY_FIELD_BYTES as u64 + 1),
     ];
     let uncounted = added.into_iter().filter(|(gate, _)| !gate.is_in(version));
-    uncounted.map(|(_, bytes)| bytes).sum()
+    LATER_FIELDS_BYTES + uncounted.map(|(_, bytes)| bytes).sum::<u64>()
 }
 
 /// The encoded size of fields 1 to 19.
@@ -87,8 +83,7 @@ fn base_fields_len(task: &Task) -> usize {
         + message_len(18, backoff.map(sequential_numbers_len))
 }
 
-/// The encoded size of fields 20 to 26. The pattern lists every optional task field, so that a new field doesn't
-/// compile until it is accounted for here.
+/// The encoded size of fields 20 to 26.
 fn added_fields_len(task: &Task) -> usize {
     let Extras {
         keeps_result,
@@ -97,53 +92,7 @@ fn added_fields_len(task: &Task) -> usize {
         join,
         run,
         costs,
-        // Counted by `base_fields_len`.
-        unique_key: _,
-        lost_key: _,
-        kept_since_ns: _,
-        has_lost_payload: _,
-        behind: _,
-        metadata: _,
-        backoff: _,
-        last_error: _,
-        // Counted by `step_fields_len`.
-        failures: _,
-        steps: _,
-        cancellation: _,
-        handler: _,
-        requested_retries: _,
-        requeued_ns: _,
-        // Not included in responses that list several tasks.
-        group: _,
-        error_details: _,
-        parents: _,
-        step_state: _,
-        waits: _,
-        next_task: _,
-        advanced_ns: _,
-        session: _,
-        previous_task: _,
-        errors: _,
-        operators: _,
-        follower: _,
-        joins: _,
-        is_in_order: _,
-        unstarted_attempts: _,
-        has_unlimited_attempts: _,
-        reports_loss: _,
-        declined: _,
-        charged_costs: _,
-        schedule: _,
-        lost_leases: _,
-        charged_ns: _,
-        has_indexed_id: _,
-        skipped_by_cancel: _,
-        first_queue: _,
-        stopping_attempt: _,
-        queued_ns: _,
-        retry_at_ns: _,
-        return_states: _,
-        claim_retries: _,
+        ..
     } = &*task.extras;
     let start_by_ns = start_by.map_or(0, |start_by| start_by.wall_ns);
     numbers_len(&[(20, (*keeps_result).into()), (21, start_by_ns)])
@@ -284,6 +233,6 @@ mod tests {
         task.extras.edit(|extras| extras.last_error = "e".into());
         assert!(counted_bytes(7, &task) < response_bytes(&task));
         assert!(response_bytes(&task) <= counted_bytes(7, &task) + uncounted_bytes(7));
-        assert_eq!(uncounted_bytes(8), 0);
+        assert_eq!(counted_bytes(8, &task), response_bytes(&task));
     }
 }

@@ -1,0 +1,124 @@
+//! Finds the attempts that have exceeded their queue's time limit.
+//!
+//! No index orders attempts by their start. The leader scans a queue's tasks in flight, and again when the oldest that
+//! remains can be due. Only overdue attempts cause log entries.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::list::SCAN_CHUNK_TASKS;
+use super::step_throttle::{MAX_STEP_TASKS, StepThrottle};
+use super::timers::RECONNECT_NS;
+use super::{Node, NodeError};
+use crate::proto::durable::{FailOverdue, Filter, command::Kind};
+use crate::queue::maintenance::time_limit;
+use crate::read::list::{Order, Scope, Search};
+use crate::store::View;
+use crate::store::keyed_limits::NS_PER_S;
+use crate::store::rows::{Direction, Name};
+
+const INTERVAL: Duration = Duration::from_millis(250);
+/// The minimum pause between scans, for each task that was read. It keeps scans to a small share of the leader's time.
+const PAUSE_NS_PER_TASK: i64 = 50_000;
+
+/// A queue, a state and the time limit in seconds. A changed limit is enforced immediately.
+type Lane = (Name, Name, i64);
+
+/// Runs until the node stops.
+pub(super) async fn enforce(node: Node) {
+    let mut next_scans = BTreeMap::new();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if node.is_ready_leader()
+            && let Err(error) = scan_due_lanes(&node, &mut next_scans).await
+        {
+            tracing::warn!(%error, "cannot fail the attempts that exceed their time limit; will retry");
+        }
+    }
+}
+
+/// The lanes that have a time limit and tasks in flight, in order.
+fn limited_lanes(view: &dyn View) -> Vec<Lane> {
+    let mut lanes = Vec::new();
+    for (queue, control) in view.controls().iter() {
+        let limit_s = control.settings.time_limit_s;
+        let counts = (limit_s > 0).then(|| view.counts().queue(queue)).flatten();
+        let states = counts.into_iter().flat_map(|counts| counts.states.iter());
+        let busy = states.filter(|(_, count)| count.in_flight > 0);
+        lanes.extend(busy.map(|(state, _)| (queue.clone(), state.clone(), limit_s)));
+    }
+    lanes.sort_unstable();
+    lanes
+}
+
+async fn scan_due_lanes(
+    node: &Node,
+    next_scans: &mut BTreeMap<Lane, i64>,
+) -> Result<(), NodeError> {
+    let lanes = node.read_local(|view| Ok(limited_lanes(view)))?;
+    let now_ns = node.clock.now().steady_ns;
+    next_scans.retain(|lane, at_ns| *at_ns > now_ns && lanes.binary_search(lane).is_ok());
+    let mut overdue = Vec::new();
+    let mut scanned = Vec::new();
+    for lane in lanes {
+        if let Entry::Vacant(entry) = next_scans.entry(lane) {
+            let next_ns = scan(node, entry.key(), &mut overdue).await?;
+            scanned.push((entry.into_key(), next_ns));
+        }
+    }
+    overdue.sort_unstable();
+    overdue.dedup();
+    let command = |uuids| Kind::FailOverdue(FailOverdue { uuids });
+    let mut steps = StepThrottle::foreground(MAX_STEP_TASKS);
+    // A task that was kept may only have been ahead of the log's time, so its lane is scanned again.
+    if steps.execute_for_tasks(node, &overdue, command).await? == 0 {
+        next_scans.extend(scanned);
+    }
+    Ok(())
+}
+
+/// Collects a lane's overdue tasks, and returns the steady time of its next scan.
+async fn scan(
+    node: &Node,
+    (queue, state, limit_s): &Lane,
+    overdue: &mut Vec<Bytes>,
+) -> Result<i64, NodeError> {
+    let filter = Filter {
+        queue: queue.to_string(),
+        current_state: state.to_string(),
+        ..Filter::default()
+    };
+    let search = Search {
+        filter: &filter,
+        scope: Scope::Live,
+        order: Order::Uuid,
+        direction: Direction::Forward,
+    };
+    let (recovered_ns, now) = (node.recovered_ns(), node.clock.now());
+    let uptime_ns = now.steady_ns.saturating_sub(recovered_ns);
+    let limit_ns = limit_s.saturating_mul(NS_PER_S);
+    let (mut after, mut longest_ns, mut pause_ns) = (None, 0, 0);
+    loop {
+        let page = node.scan_chunk(search, after, SCAN_CHUNK_TASKS).await?;
+        for task in page.rows {
+            pause_ns += PAUSE_NS_PER_TASK;
+            let run_time_ns = time_limit::run_time_ns(&task, now);
+            // During an outage, its worker could report neither an outcome nor a step.
+            let may_reconnect = uptime_ns < RECONNECT_NS.min(run_time_ns);
+            if time_limit::is_overdue(&task, *limit_s, now) && !may_reconnect {
+                overdue.push(Bytes::copy_from_slice(task.uuid.as_bytes()));
+            } else if task.is_in_flight() {
+                longest_ns = longest_ns.max(run_time_ns);
+            }
+        }
+        after = page.resume;
+        if after.is_none() {
+            return Ok(now
+                .steady_ns
+                .saturating_add(pause_ns.max(limit_ns - longest_ns)));
+        }
+    }
+}
