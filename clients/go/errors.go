@@ -50,8 +50,8 @@ var (
 
 // The reasons why a handler's context ends, as returned by [context.Cause].
 var (
-	// ErrLeaseLost means that the task was canceled, or may now belong to another worker. The handler's result is
-	// discarded, unless it never checked its context and the server still accepts the result.
+	// ErrLeaseLost means that the task was canceled, exceeded its [QueueTimeLimit], or may now belong to another worker.
+	// The handler's result is discarded, unless it never checked its context and the server still accepts it.
 	ErrLeaseLost = link.ErrLost
 	// ErrStopped means that the worker is shutting down and its grace period has expired. The task is released,
 	// unless the handler succeeds without having checked its context. [Step] also returns it during the grace period.

@@ -112,6 +112,12 @@ func AcceptableWait(span time.Duration) QueueSetting {
 	return QueueSetting{fields{"acceptableWait": wire.Seconds(span)}}
 }
 
+// QueueTimeLimit makes the server fail attempts that run for longer, even if their [TimeLimit] is longer. The handler's
+// context then ends with [ErrLeaseLost]. It requires cluster version 9.
+func QueueTimeLimit(span time.Duration) QueueSetting {
+	return QueueSetting{fields{"timeLimit": wire.Seconds(span)}}
+}
+
 // DefaultTimeout sets the timeout of tasks that are submitted without one. It is a lease duration, which a worker's
 // [Lease] overrides, so it doesn't limit the run time.
 func DefaultTimeout(span time.Duration) QueueSetting {
@@ -183,7 +189,7 @@ type QueueInfo struct {
 	DeadRetention      time.Duration
 	DueOrder           bool
 
-	AcceptableWait, DefaultTimeout, DefaultClaimTimeout time.Duration
+	AcceptableWait, DefaultTimeout, DefaultClaimTimeout, TimeLimit time.Duration
 }
 
 // GetQueue returns a queue's statistics and settings. A queue that has never been used is reported as empty.
@@ -199,7 +205,7 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 			MaxInFlight, MaxWaiting, MaxClaimsPerS, MaxInFlightPerGroup    wire.Int
 			PausedUntil, Retention, DefaultMaxAttempts, MaxWaitingPerGroup wire.Int
 			PayloadRetention, MaxBytes, DeadRetention                      wire.Int
-			AcceptableWait, DefaultTimeout, DefaultClaimTimeout            wire.Int
+			AcceptableWait, DefaultTimeout, DefaultClaimTimeout, TimeLimit wire.Int
 			Weights                                                        map[string]wire.Int
 			OrderBy                                                        []string
 			DefaultRetryBackoff                                            *wire.Backoff
@@ -221,7 +227,7 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 		PayloadRetention: set.PayloadRetention.Duration(), Statuses: wire.Convert[int64](now.Statuses),
 		MaxBytes: int64(set.MaxBytes), DeadRetention: set.DeadRetention.Duration(), DueOrder: set.DueOrder,
 		DefaultTimeout: set.DefaultTimeout.Duration(), DefaultClaimTimeout: set.DefaultClaimTimeout.Duration(),
-		AcceptableWait: set.AcceptableWait.Duration(),
+		AcceptableWait: set.AcceptableWait.Duration(), TimeLimit: set.TimeLimit.Duration(),
 	}, err
 }
 

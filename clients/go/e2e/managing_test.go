@@ -60,7 +60,7 @@ func TestQueueSettings(t *testing.T) {
 	is(t, client.SetQueue(ctx, "q", corndogs.MaxInFlight(5), corndogs.MaxWaiting(1), corndogs.MaxClaimsPerSecond(9), corndogs.GroupBy("org"),
 		corndogs.MaxInFlightPerGroup(2), corndogs.MaxWaitingPerGroup(7), corndogs.MaxBytes(1<<33), corndogs.DeadRetention(time.Hour),
 		corndogs.Fair(true), corndogs.Weights(map[string]int64{"acme": 3}), corndogs.OrderBy("org", "user"), corndogs.DueOrder(true),
-		corndogs.AcceptableWait(-1), corndogs.DefaultTimeout(time.Minute), corndogs.DefaultClaimTimeout(time.Second),
+		corndogs.AcceptableWait(-1), corndogs.DefaultTimeout(time.Minute), corndogs.DefaultClaimTimeout(time.Second), corndogs.QueueTimeLimit(2*time.Hour),
 		corndogs.DeadStopsOrder(true), corndogs.Retention(time.Hour), corndogs.DefaultMaxAttempts(4), corndogs.DefaultBackoff(backoff)), nil)
 	is(t, client.PauseQueue(ctx, "q", 0, "repairs"), nil)
 	must(note.Submit(ctx, client, number{}, corndogs.Queue("q")))(t)
@@ -70,7 +70,7 @@ func TestQueueSettings(t *testing.T) {
 		GroupBy: "org", Fair: true, Weights: map[string]int64{"acme": 3}, OrderBy: []string{"org", "user"}, DeadStopsOrder: true,
 		Retention: time.Hour, DefaultMaxAttempts: 4, DefaultBackoff: backoff, MaxWaitingPerGroup: 7,
 		Statuses: map[string]int64{corndogs.StatusWaiting: 1}, MaxBytes: 1 << 33, DeadRetention: time.Hour, DueOrder: true,
-		AcceptableWait: -time.Second, DefaultTimeout: time.Minute, DefaultClaimTimeout: time.Second,
+		AcceptableWait: -time.Second, DefaultTimeout: time.Minute, DefaultClaimTimeout: time.Second, TimeLimit: 2 * time.Hour,
 	}
 	equal(t, must(client.GetQueue(ctx, "q"))(t), want)
 	size := must(client.GetQueueSize(ctx, "q"))(t)

@@ -53,6 +53,8 @@ class QueueSettings:
     """Whether retries and scheduled tasks join the queue when they become due."""
     acceptable_wait: timedelta | None = None
     """How long tasks may wait before a notification is sent; negative if any wait is acceptable."""
+    time_limit: timedelta | None = None
+    """How long an attempt may run before the server fails it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

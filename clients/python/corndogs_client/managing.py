@@ -77,6 +77,7 @@ class Queues:
         dead_stops_order: bool | None = None,
         due_order: bool | None = None,
         acceptable_wait: timedelta | None = None,
+        time_limit: timedelta | None = None,
         pause_for: timedelta | None = None,
         pause_reason: str | None = None,
     ) -> QueueSettings:
@@ -93,6 +94,7 @@ class Queues:
         Finished tasks keep their payloads for `payload_retention`. A negative one overrides the server's default with none.
         Dead tasks are purged after `dead_retention`. Submits and messages beyond `max_bytes` raise ResourceExhausted.
         A task that waits for longer than `acceptable_wait` causes a notification; a negative one turns that off.
+        The server fails an attempt that runs for longer than `time_limit`, even if its function has a longer limit.
         """
         request = queue_settings.request(
             queue,
@@ -118,6 +120,7 @@ class Queues:
             dead_stops_order=dead_stops_order,
             due_order=due_order,
             acceptable_wait=acceptable_wait,
+            time_limit=time_limit,
             pause_for=pause_for,
             pause_reason=pause_reason,
         )

@@ -293,6 +293,6 @@ def test_the_page_does_what_it_says(corndogs, tmp_path, monkeypatch):
 
 
 def test_settings_that_an_earlier_server_drops_are_no_success():
-    request = queues_pb2.SetQueueRequest(queue="mail", paused=True, pause_for=600, order_by=["account"])
-    with pytest.raises(FailedPrecondition, match="too old to support order_by, pause_for"):
+    request = queues_pb2.SetQueueRequest(queue="mail", paused=True, pause_for=600, order_by=["account"], time_limit=9)
+    with pytest.raises(FailedPrecondition, match="too old to support order_by, pause_for, time_limit"):
         check_known(request, queues_pb2.QueueSettings(queue="mail", paused=True))

@@ -161,6 +161,13 @@ impl QueueChange {
         self
     }
 
+    /// How long an attempt may run before the server fails it, even if its worker has a longer limit; zero means
+    /// unlimited. Requires cluster version 9.
+    pub fn time_limit(mut self, time: Duration) -> Self {
+        self.request.time_limit = Some(seconds(time));
+        self
+    }
+
     /// How long finished tasks stay in the archive; zero selects the server's default.
     pub fn retention(mut self, time: Duration) -> Self {
         self.request.retention = Some(seconds(time));
@@ -227,6 +234,7 @@ fn ignored_setting(asked: &SetQueueRequest, settings: &QueueSettings) -> Option<
             "acceptable_wait",
             asked.acceptable_wait() != 0 && settings.acceptable_wait == 0,
         ),
+        ("time_limit", asked.time_limit() > settings.time_limit),
         ("order_by", has_order && settings.order_by.is_empty()),
         (
             "pause_for",
@@ -291,5 +299,9 @@ mod tests {
             .rate_limit(5, Duration::from_secs(2))
             .request;
         assert_eq!(ignored_setting(&asked, &settings), Some("rate_limit"));
+        let asked = QueueChange::of("mail")
+            .time_limit(Duration::from_secs(60))
+            .request;
+        assert_eq!(ignored_setting(&asked, &settings), Some("time_limit"));
     }
 }

@@ -43,6 +43,8 @@ export interface QueueSettings {
   deadRetention?: Span;
   /** How long tasks may wait before a notification is sent; with `"off"`, any wait is acceptable. */
   acceptableWait?: Span | "off";
+  /** The server fails attempts that run for longer, even if their own `timeLimit` is longer. Requires cluster version 9. */
+  timeLimit?: Span;
   /** The timeout of tasks that are submitted without one. It is a lease duration, so it doesn't limit the run time. */
   defaultTimeout?: Span;
   /** The lease duration if neither the claim nor the task has one. This library's workers always use their own. */
@@ -78,7 +80,7 @@ export interface PauseOptions extends ChangeOptions {
 }
 
 const COUNTS = ["maxInFlight", "maxWaiting", "maxInFlightPerGroup", "maxWaitingPerGroup", "defaultMaxAttempts"] as const;
-const SPANS = ["retention", "deadRetention", "defaultTimeout", "defaultClaimTimeout"] as const;
+const SPANS = ["retention", "deadRetention", "defaultTimeout", "defaultClaimTimeout", "timeLimit"] as const;
 const SPANS_OR_OFF = ["payloadRetention", "acceptableWait"] as const;
 const OTHERS = [
   "rateLimit",

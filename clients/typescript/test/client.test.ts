@@ -136,6 +136,7 @@ describe("a client", { concurrency: true }, () => {
       acceptableWait: "off" as const,
       defaultTimeout: { seconds: 61 },
       defaultClaimTimeout: { seconds: 62 },
+      timeLimit: { seconds: 63 },
       dueOrder: true,
       maxClaimsPerSecond: 9,
       groupBy: "org",

@@ -49,6 +49,16 @@ def test_save_sends_only_changes_and_keeps_those_of_others(start, open_page):
     expect(form.get_by_role("status")).to_have_text("Nothing has changed.")
 
 
+def test_time_limit_is_saved_shown_and_removed(start, open_page):
+    server = start()
+    page = open_page(server, "queue/mail")
+    form, summary = open_settings(page), page.locator("summary").filter(has_text="Settings")
+    for text, stored, shown in [("300", "300", "Time limit per attempt (seconds): 300"), ("", None, "No time limit")]:
+        save(form, {"Time limit": text})
+        assert settings(server).get("timeLimit") == stored
+        expect(summary).to_contain_text(shown)
+
+
 def test_save_has_no_silent_effect_on_other_settings(start, open_page):
     server = start()
     set_limit(server, name="any", queues=["else"])

@@ -17,6 +17,7 @@ _DURATIONS = (
     "payload_retention",
     "dead_retention",
     "acceptable_wait",
+    "time_limit",
 )
 
 
@@ -45,6 +46,7 @@ class QueueOptions(TypedDict, total=False):
     dead_stops_order: bool
     due_order: bool
     acceptable_wait: timedelta
+    time_limit: timedelta
     pause_for: timedelta
     pause_reason: str
 
@@ -106,6 +108,7 @@ def check_known(request: queues_pb2.SetQueueRequest, settings: queues_pb2.QueueS
         "payload_retention": request.payload_retention > 0 and not settings.payload_retention,
         "rate_limit": request.HasField("rate_limit")
         and (not settings.rate_limit.amount if request.rate_limit.amount else settings.max_claims_per_s),
+        "time_limit": request.time_limit and not settings.time_limit,
     }
     if names := ", ".join(name for name, is_dropped in dropped.items() if is_dropped):
         raise errors.FailedPrecondition(

@@ -8,14 +8,15 @@ const BACKOFF = "defaultRetryBackoff.initial";
 
 // `unset` describes an empty field, `usage` names the statistic that a limit restricts, and `requires` the field without which this one has no effect.
 const SECTIONS = {
-  "Retries and leases": [
+  "Time limit, retries and leases": [
+    { name: "timeLimit", label: "Time limit per attempt (seconds)", unset: "none", help: "An attempt that runs longer fails, and may be retried. This also applies to running tasks." },
     { name: "defaultMaxAttempts", label: "Maximum attempts", unset: "set per task" },
     { name: BACKOFF, label: "Initial retry delay (seconds)", unset: "set per task" },
     { name: "defaultRetryBackoff.factorPercent", label: "Backoff factor (%)", unset: "200", requires: BACKOFF },
     { name: "defaultRetryBackoff.cap", label: "Maximum retry delay (seconds)", unset: "not set", requires: BACKOFF },
     { name: "defaultRetryBackoff.jitterPercent", label: "Jitter (%)", unset: "0", requires: BACKOFF },
     { name: "defaultClaimTimeout", label: "Lease duration (seconds)", unset: "server default" },
-    { name: "defaultTimeout", label: "Task timeout: a lease, not a time limit (seconds)", unset: "server default", help: "Workers extend leases while a handler runs. A time limit is an option of the worker or the function." },
+    { name: "defaultTimeout", label: "Task timeout (seconds)", unset: "server default", help: "This is a lease, which workers extend while a handler runs. To stop long tasks, set the time limit." },
   ],
   Limits: [
     { name: "maxInFlight", label: "Concurrency limit (running tasks)", unset: "unlimited", usage: "inFlight" },
@@ -90,7 +91,7 @@ function Field({ field: { name, label, unset, type = "number", min = 0, usage, f
 /** The settings that have a value, for the collapsed form. */
 function describe(settings) {
   const set = FIELDS.map(field => [field, stored(field, settings)]).filter(([, value]) => value);
-  return set.map(([{ label }, value]) => (value === true ? label : `${label}: ${value}`)).join(" · ") || "Retries, limits, retention, groups and ordering use their defaults";
+  return set.map(([{ label }, value]) => (value === true ? label : `${label}: ${value}`)).join(" · ") || "No time limit. Retries, limits, retention, groups and ordering use their defaults";
 }
 
 /** Names what the server has really changed: it also unsets the settings that required an unset one. */
