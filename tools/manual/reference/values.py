@@ -17,6 +17,7 @@ _OPERATORS: dict[type[ast.operator], Callable[[int, int], int]] = {
 _SIZES = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)]
 _DURATIONS = [("day", 86_400), ("hour", 3600), ("minute", 60), ("second", 1)]
 _PER_SECOND = {"seconds": 1, "milliseconds": 10**3, "nanoseconds": 10**9}
+_QUEUE_SETTINGS = "protocol/src/queue_settings.rs"
 
 
 def formatted(unit: str, file: str, name: str) -> str:
@@ -37,12 +38,14 @@ def formatted(unit: str, file: str, name: str) -> str:
 def number(file: str, name: str) -> int:
     """Evaluates a constant (`NAME`), an element of one (`NAME.1`), a field (`name`) or an argument (`name()`).
 
-    A `Duration` counts as its seconds.
+    A `Duration` counts as its seconds. In the table of queue settings, `name` is that setting's maximum.
     """
     name, _, index = name.partition(".")
     literal = r"\d[\d_ *<]*|Duration::from_secs\([\d_ *]+\)"
     if name.isupper():
         expression = source.find(file, rf"\bconst {name}: [^=]+=\s*([^;]+);")
+    elif file == _QUEUE_SETTINGS:
+        expression = source.find(file, rf"^ +{name} +\w+ +\w+ +(\w+) +\d+$")
     elif name.endswith("()"):
         expression = source.find(file, rf"\b{name[:-2]}\(({literal})\)")
     else:
