@@ -18,6 +18,7 @@ CAPABILITIES = {
     "abandoned_handlers",
     "strict_cancel",
     "canceled_keys",
+    "queue_time_limit",
 }
 """What a row may need of the server. Servers before 0.3.0 announce none of them."""
 

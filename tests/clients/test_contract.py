@@ -21,6 +21,7 @@ import rows_step_recovery
 import rows_steps
 import rows_streams
 import rows_tasks
+import rows_time_limits
 from features import MISSING_CAPABILITIES, applies, needs_of
 from harness import WORKERS
 
@@ -43,6 +44,7 @@ MODULES = [
     rows_cancellation,
     rows_options,
     rows_hooks,
+    rows_time_limits,
 ]
 ROWS = [row for module in MODULES for name, row in vars(module).items() if name.startswith("row_")]
 # The quick tier has neither Go nor Node.js.

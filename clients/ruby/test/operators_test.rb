@@ -62,6 +62,18 @@ class OperatorsTest < SidekiqTest
     await(Echo.perform_async, :completed)
   end
 
+  def test_time_limit_interrupts_each_attempt_and_is_named_in_the_death
+    install(lease: 3, prefetch: true)
+    call("SetQueue", queue:, timeLimit: 1)
+    jid = Endless.set(corndogs: { max_attempts: 2 }).perform_async
+    behind = Echo.set(corndogs: { max_attempts: 1 }).perform_async(1)
+    work
+    events = Array.new(6) { event }
+    assert_equal [[:started], [:ended], [:started], [:ended], [:death, jid, Corndogs::Sidekiq::WorkerLost]], events - [[1]]
+    assert_match(/WorkerLost.* time limit of 1s/, await(jid, :dead)["lastError"])
+    await(behind, :completed)
+  end
+
   def test_retry_of_a_job_that_outlives_its_lease_occupies_no_thread
     jid = Stubborn.perform_async
     work(concurrency: 2)

@@ -36,6 +36,8 @@ MAX_PREFETCH = 1000
 PAST_NS = 1
 # The transitions with which a worker ends its attempt.
 OWN_ENDINGS = ("completed", "failed")
+# The server's error at a queue's time limit begins with this text.
+TIME_LIMIT_EXCEEDED = "the attempt exceeded its queue's time limit"
 # Celery decides how long a shutdown waits for running tasks.
 _GRACE = timedelta(days=365)
 _CLOSE_S = 12.0
@@ -112,7 +114,7 @@ class Delivery:
         self.body_location: tuple[str, str] | None = None
         self.lineage: Lineage | None = None
         self.interrupt: Callable[[], object] = lambda: None
-        """Called in Celery's thread if the task is canceled."""
+        """Called in Celery's thread if the task is canceled, or exceeds its queue's time limit."""
         self.awaits_pool = False
         """Whether a Celery worker has it, but has not started it."""
         self.failure: pb.FailTaskRequest | None = None
@@ -213,13 +215,15 @@ class _Leases(Leases):
         request = GetTaskHistoryRequest(uuid=held.task.uuid)
         with suppress(errors.CorndogsError):
             history = await self._client._nodes.call("GetTaskHistory", request, GetTaskHistoryResponse, changes=False)
-            kinds = {each.kind for each in history.transitions if each.attempt == held.task.attempt}
-            if kinds and kinds.isdisjoint(OWN_ENDINGS):
-                log.warning("task %s: lease lost; abandoning the attempt", held.task.uuid)
+            transitions = [each for each in history.transitions if each.attempt == held.task.attempt]
+            kinds = {each.kind for each in transitions}
+            overrun = next((each.error for each in transitions if each.error.startswith(TIME_LIMIT_EXCEEDED)), "")
+            if overrun or (kinds and kinds.isdisjoint(OWN_ENDINGS)):
+                log.warning("task %s: %s; abandoning the attempt", held.task.uuid, overrun or "lease lost")
                 if delivery.celery_id and not delivery.awaits_pool and held not in self.runner._parked:
                     # If it keeps running, its slot is shown as occupied.
                     held.unwind()
-                if "canceled" in kinds:
+                if overrun or "canceled" in kinds:
                     self.runner.inbox.put(delivery.interrupt)
 
 

@@ -307,11 +307,11 @@ class Request(request.Request):
 
 
 def _interrupt(reference: "weakref.ref[Request]") -> None:
-    """Raises SoftTimeLimitExceeded in a canceled task, which can then clean up."""
+    """Raises SoftTimeLimitExceeded in a canceled or overdue task, which can then clean up."""
     if (running := reference()) is None or running not in state.active_requests:
         return
     if running._has_own_process and SIG_SOFT_TIMEOUT:
         with suppress(ProcessLookupError):
             os.kill(running.worker_pid, SIG_SOFT_TIMEOUT)
     else:
-        log.warning("task %s was canceled, but only the prefork pool can interrupt it", running.id)
+        log.warning("task %s was canceled or has timed out, but only the prefork pool can interrupt it", running.id)

@@ -227,6 +227,11 @@ def note_revocation(request, **_):
         note(request.args[0], "revoked")
 
 
+@app.task(name="noting_errback")
+def noting_errback(request, error, traceback):
+    note(f"{request.args[0]}/log", f"errback-{type(error).__name__}")
+
+
 @app.task(name="broken_errback")
 def broken_errback(request, error, traceback):
     raise RuntimeError

@@ -18,7 +18,7 @@ module Corndogs
     # The application uses a feature that would not work on Corndogs.
     class Unsupported < Error; end
 
-    # Death handlers receive this error for a job whose worker has crashed too often.
+    # Death handlers receive this error for a job whose last attempt has lost its worker, or exceeded its queue's time limit.
     class WorkerLost < Error; end
 
     # The server or a proxy has rejected a call. A proxy's rejection has no code.

@@ -43,7 +43,7 @@ module Corndogs
         def local(instance, json, *)
           return super unless Work.current&.task&.exhausted?
 
-          error = WorkerLost.new("the job has no attempts left after its worker crashed or was disconnected")
+          error = WorkerLost.new("the job has no attempts left: #{Work.current.task.last_error}")
           error.set_backtrace(caller)
           job = ::Sidekiq.load_json(json).update("error_class" => error.class.name, "error_message" => error.message)
           retries_exhausted(instance, job, error)

@@ -100,7 +100,7 @@ module Corndogs
       def heartbeat(lease)
         return if extend_lease(lease)
 
-        explain_loss(lease) unless lease.stopped? || lease.revoked?
+        Losses.explain(lease) unless lease.stopped? || lease.revoked?
         warn_abandoned(lease) if lease.abandoned?
         sleep @interval
       end
@@ -124,17 +124,6 @@ module Corndogs
       def lose(lease)
         lease.lost_at ||= Clock.now
         nil
-      end
-
-      # Only an operator's action interrupts a job. After an expiry, its completion may still count.
-      def explain_loss(lease)
-        found = Sidekiq.cluster.call("GetTask", { uuid: lease.task.uuid })
-        if found["status"] == "canceled" || Task.new(found.fetch("task", {})).requeued_at > lease.task.requeued_at
-          ::Sidekiq.logger.warn("Interrupting job #{lease.task.jid}, which was canceled or requeued")
-          lease.revoke
-        else
-          Background.warn("Job #{lease.task.jid} has lost its lease, and may also run elsewhere")
-        end
       end
     end
   end
