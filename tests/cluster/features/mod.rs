@@ -16,4 +16,5 @@ pub mod schedules;
 pub mod shared_runs;
 pub mod stats;
 pub mod streams;
+pub mod time_limits;
 pub mod waiting;

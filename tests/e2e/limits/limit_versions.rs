@@ -51,10 +51,6 @@ async fn what_an_earlier_program_would_drop_is_refused() {
     };
     for change in [
         SetQueueRequest {
-            fair: Some(true),
-            ..same()
-        },
-        SetQueueRequest {
             weights: [("acme".to_owned(), 2)].into(),
             ..same()
         },

@@ -7,3 +7,4 @@ pub mod limit_versions;
 pub mod limit_waits;
 pub mod queue_controls;
 pub mod queue_storage;
+pub mod time_limits;

@@ -197,16 +197,16 @@ async fn an_answer_takes_at_most_four_mib() {
         assert!(answer.encoded_len() <= ANSWER_BYTES);
     }
     assert_eq!(found, 8);
-    // Small tasks fill the response, up to less than one task's size.
+    // Small tasks fill the response, up to less than one task's size and a reserve for each task's numbers.
     api.submit_tasks(vec![of(8 << 10); 700]).await.unwrap();
     let tasks = api.claim_tasks(claim(""), 1000).await.unwrap();
     let answer = GetNextTasksResponse {
         tasks,
         ..Default::default()
     };
-    let bytes = answer.encoded_len();
+    let (bytes, reserved) = (answer.encoded_len(), answer.tasks.len() * 768);
     assert!(
-        (ANSWER_BYTES - (9 << 10)..=ANSWER_BYTES).contains(&bytes),
+        (ANSWER_BYTES - (9 << 10) - reserved..=ANSWER_BYTES).contains(&bytes),
         "{bytes}"
     );
     let rest = api.claim_tasks(claim(""), 1000).await.unwrap();

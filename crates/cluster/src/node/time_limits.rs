@@ -14,7 +14,7 @@ use super::step_throttle::{MAX_STEP_TASKS, StepThrottle};
 use super::timers::RECONNECT_NS;
 use super::{Node, NodeError};
 use crate::proto::durable::{FailOverdue, Filter, command::Kind};
-use crate::queue::maintenance::time_limit;
+use crate::queue::rules::time_limit;
 use crate::read::list::{Order, Scope, Search};
 use crate::store::View;
 use crate::store::keyed_limits::NS_PER_S;

@@ -279,7 +279,7 @@ fn plan_gated(
             maintenance::purge_dead::step(view, now, &purge)
         }
         Some(Kind::FailOverdue(overdue)) if view.has(version::TIME_LIMITS) => {
-            maintenance::time_limit::step(view, now, &overdue)
+            rules::time_limit::step(view, now, &overdue)
         }
         Some(Kind::RecordIncidents(record)) if view.has(version::INCIDENTS) => {
             incidents::step(view, now, record)

@@ -7,6 +7,5 @@ pub mod purge_dead;
 pub mod purge_expired;
 pub(super) mod run_timers;
 pub(super) mod start_deadline;
-pub mod time_limit;
 pub(super) mod timeout;
 pub mod trim_archive;

@@ -16,5 +16,6 @@ pub mod return_state;
 pub(crate) mod skipped;
 pub(super) mod stored_outcome;
 pub(crate) mod suspects;
+pub mod time_limit;
 pub mod transition;
 pub mod unique_keys;

@@ -5,7 +5,7 @@ use super::{failures, published, timeouts};
 use crate::proto::durable::{BeginStep, OnCancel, SaveStep, Signal, Target};
 use crate::queue::base::lookup::{Lookup, find_target, load_indexed};
 use crate::queue::base::step::Step;
-use crate::queue::maintenance::time_limit;
+use crate::queue::rules::time_limit;
 use crate::queue::rules::unique_keys;
 use crate::queue::{Outcome, Rejection};
 use crate::store::rows::{

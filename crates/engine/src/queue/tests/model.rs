@@ -538,7 +538,11 @@ impl Model {
             };
             let row = self.claimed(at, claim);
             answer.tasks.push(row.message(self.version));
-            if !rows.is_empty() && answer.encoded_len() as u64 > batch.max_bytes {
+            let bytes = match self.version >= 9 {
+                true => answer.tasks.iter().map(reserved_bytes).sum(),
+                false => answer.encoded_len(),
+            };
+            if !rows.is_empty() && bytes as u64 > batch.max_bytes {
                 break;
             }
             let before = std::mem::replace(&mut self.tasks[at].row, row.clone());
@@ -1014,4 +1018,30 @@ impl Model {
             tasks += (before - self.tasks.len()) as u64;
         }
     }
+}
+
+/// From version 9, a task counts its texts, 24 bytes for each entry of a map, and a reserve.
+fn reserved_bytes(task: &v1alpha1::Task) -> usize {
+    let texts = [
+        &task.queue,
+        &task.current_state,
+        &task.auto_target_state,
+        &task.worker,
+        &task.unique_key,
+        &task.last_error,
+        &task.run,
+    ];
+    let labels = task
+        .metadata
+        .iter()
+        .map(|(key, value)| key.len() + value.len());
+    let entries = labels
+        .chain(task.costs.keys().map(String::len))
+        .map(|len| len + 24);
+    768 + task.payload.len()
+        + texts
+            .map(String::len)
+            .into_iter()
+            .chain(entries)
+            .sum::<usize>()
 }

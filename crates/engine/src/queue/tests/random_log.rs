@@ -256,7 +256,7 @@ pub fn queues() -> impl Strategy<Value = (String, Vec<String>)> {
 
 pub fn claim_tasks() -> impl Strategy<Value = ClaimTasks> {
     // Enough for about one task, two, three, or all.
-    let bytes = prop::sample::select(vec![0, 100, 170, 250, 10_000]);
+    let bytes = prop::sample::select(vec![0, 100, 170, 250, 1_630, 10_000]);
     (claim(), 0..6u32, bytes).prop_map(|(next, max_tasks, max_bytes)| ClaimTasks {
         next: Some(next),
         max_tasks,

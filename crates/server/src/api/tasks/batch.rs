@@ -201,7 +201,7 @@ mod tests {
         Task,
     };
 
-    /// Checks the computed size, and collects the fields that are set in the response.
+    /// Checks the computed bound, and collects the fields that are set in the response.
     fn assert_size(task: Task, set: &mut BTreeSet<String>) {
         let answered = responses::task_to_proto(&TaskRow::Live(Arc::new(task.clone()))).unwrap();
         let mut shown = DynamicMessage::new(task_descriptor());
@@ -211,9 +211,8 @@ mod tests {
             tasks: vec![answered],
             ..Default::default()
         };
-        assert_eq!(
-            response_bytes(&task),
-            answer.encoded_len() as u64,
+        assert!(
+            response_bytes(&task) >= answer.encoded_len() as u64,
             "{task:?}"
         );
     }
@@ -233,13 +232,20 @@ mod tests {
         }
     }
 
-    /// All fields of a message, including those of nested messages.
-    fn all_field_names(message: &MessageDescriptor) -> BTreeSet<String> {
+    /// The texts and maps of a message, including those of nested messages.
+    fn variable_field_names(message: &MessageDescriptor) -> BTreeSet<String> {
         let fields = message.fields().flat_map(|field| {
             let kind = field.kind();
             let inner = kind.as_message().filter(|_| !field.is_map());
-            let inner = inner.map(all_field_names).unwrap_or_default();
-            inner.into_iter().chain([field.full_name().to_owned()])
+            let inner = inner.map(variable_field_names).unwrap_or_default();
+            let is_text = matches!(
+                kind,
+                prost_reflect::Kind::String | prost_reflect::Kind::Bytes
+            );
+            let is_variable = is_text || field.is_map() || field.is_list();
+            inner
+                .into_iter()
+                .chain(is_variable.then(|| field.full_name().to_owned()))
         });
         fields.collect()
     }
@@ -280,7 +286,7 @@ mod tests {
 
     /// A task whose names have this length, and whose numbers have this value.
     fn populated_task(len: usize) -> Task {
-        let name = "n".repeat(len.min(255));
+        let name = "n".repeat(len);
         let number = len as i64;
         let extras = Extras {
             unique_key: name.as_str().into(),
@@ -341,7 +347,35 @@ mod tests {
         }
     }
 
-    /// The size limit of a batch claim relies on `response_bytes`: it must count every field of a task.
+    /// Sets every field to its longest encoding, except for texts and maps, whose contents `response_bytes` counts.
+    fn with_longest_numbers(descriptor: MessageDescriptor) -> DynamicMessage {
+        let mut message = DynamicMessage::new(descriptor.clone());
+        for field in descriptor.fields().filter(|field| !field.is_map()) {
+            let value = match field.kind() {
+                prost_reflect::Kind::Message(inner) => Value::Message(with_longest_numbers(inner)),
+                prost_reflect::Kind::Int64 => Value::I64(-1),
+                prost_reflect::Kind::Int32 => Value::I32(-1),
+                prost_reflect::Kind::Enum(_) => Value::EnumNumber(-1),
+                prost_reflect::Kind::Bool => Value::Bool(true),
+                // As long as the field's tag and its longest length, less those of this short text.
+                prost_reflect::Kind::String => Value::String("    ".into()),
+                _ => Value::Bytes("    ".into()),
+            };
+            message.set_field(&field, value);
+        }
+        message
+    }
+
+    /// A number needs no other change. A text of users must be counted, or be so short that it fits into the reserve.
+    #[test]
+    fn every_field_of_a_task_fits_into_the_reserve() {
+        let list_item_and_uuid = 6 + 36;
+        let longest =
+            (with_longest_numbers(task_descriptor()).encoded_len() + list_item_and_uuid) as u64;
+        assert!(longest <= response_bytes(&minimal_task()), "{longest}");
+    }
+
+    /// The size limit of a batch claim relies on `response_bytes`: it must count every text and map of a task.
     #[test]
     fn the_size_of_a_task_in_an_answer_is_known_beforehand() {
         let mut set = BTreeSet::new();
@@ -390,7 +424,7 @@ mod tests {
             ..minimal_task()
         };
         assert_size(overflows, &mut set);
-        let all = all_field_names(&task_descriptor());
+        let all = variable_field_names(&task_descriptor());
         let forgotten: Vec<_> = all.difference(&set).collect();
         assert!(
             forgotten.is_empty(),

@@ -1,7 +1,6 @@
 //! Reads the arguments of scripts' commands.
 
-use std::error::Error;
-
+use corndogs_protocol::queue_settings::{SCALARS, Scalar, Unit};
 use goldenscript::ArgumentConsumer;
 
 use super::Result;
@@ -30,7 +29,7 @@ pub fn read_claim(args: &mut ArgumentConsumer) -> Result<durable::Claim> {
         session: args.take_key("session").unwrap_or_default().into(),
         queues,
         queue_weights: take_pairs(args, "weights")?,
-        reports_lost_attempts: false,
+        reports_lost_attempts: args.take_key("reports_lost") == Some("yes"),
         confirms_late_tasks: args.take_key("confirms") == Some("late"),
         reporting_slots: read_number(args, "slots")?.try_into()?,
         worker_id: read_number(args, "worker_id")?.try_into()?,
@@ -38,54 +37,50 @@ pub fn read_claim(args: &mut ArgumentConsumer) -> Result<durable::Claim> {
     })
 }
 
+/// The tasks `a/b/c`.
+pub fn read_uuids(args: &mut ArgumentConsumer) -> Result<Vec<bytes::Bytes>> {
+    let names = read_names(args.next_pos().ok_or("no names")?);
+    Ok(names.iter().map(|name| bytes_of(uuid_of(name))).collect())
+}
+
+/// A scalar setting's name in scripts.
+fn script_key(setting: &Scalar) -> &'static str {
+    match setting.name {
+        "max_in_flight_per_group" => "per_group",
+        "max_claims_per_s" => "claims_per_s",
+        "dead_stops_order" => "dead_stops",
+        "payload_retention" => "payloads",
+        name => name.trim_start_matches("default_"),
+    }
+}
+
 /// Only given settings change: `set queue=q paused=true max_in_flight=3`.
 pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
     let queue = args.take_key("queue").unwrap_or("default").into();
     let pause_function = read_function_pause(args)?;
     let default_backoff = args.take_key("backoff").map(read_backoff).transpose()?;
-    let mut number = |key| {
-        let number = args.take_key(key).map(str::parse::<i64>);
-        number.transpose()
-    };
-    let signed = [
-        number("timeout")?,
-        number("claim_timeout")?,
-        number("retention")?,
-        number("max_attempts")?,
-    ];
-    let mut limit = |key| Ok::<_, Box<dyn Error>>(number(key)?.map(i64::unsigned_abs));
+    let mut scalars = durable::SetQueue::default();
+    for setting in SCALARS {
+        let value = match (args.take_key(script_key(setting)), setting.unit) {
+            (text, Unit::Switch) => yes_or_no(text).map(i64::from),
+            (text, _) => text.map(str::parse).transpose()?,
+        };
+        setting.command.set(&mut scalars, value);
+    }
     Ok(durable::SetQueue {
-        max_in_flight: limit("max_in_flight")?,
-        max_in_flight_per_group: limit("per_group")?,
-        max_claims_per_s: limit("claims_per_s")?,
-        max_waiting: limit("max_waiting")?,
-        max_bytes: limit("max_bytes")?,
-        max_waiting_per_group: limit("max_waiting_per_group")?,
-        default_timeout_s: signed[0],
-        default_claim_timeout_s: signed[1],
-        retention_s: signed[2],
-        default_max_attempts: signed[3],
         default_backoff,
         pause_function,
         is_paused: args.take_key("paused").map(|paused| paused == "true"),
         group_by: args.take_key("group_by").map(Into::into),
-        is_fair: yes_or_no(args.take_key("fair")),
         weights: take_pairs(args, "weights")?,
         order_by: args.take_key("order_by").map(|keys| durable::OrderBy {
             keys: read_names(keys),
         }),
-        dead_stops_order: yes_or_no(args.take_key("dead_stops")),
-        has_due_order: yes_or_no(args.take_key("due_order")),
-        acceptable_wait_s: None,
         rate_limit: args.take_key("rate").map(read_rate).transpose()?,
-        dead_retention_s: args
-            .take_key("dead_retention")
-            .map(str::parse)
-            .transpose()?,
-        payload_retention_s: args.take_key("payloads").map(str::parse).transpose()?,
         pause_s: read_number(args, "for")?,
         pause_reason: args.take_key("reason").map(Into::into),
         queue,
+        ..scalars
     })
 }
 

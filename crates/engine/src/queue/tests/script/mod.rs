@@ -41,7 +41,7 @@ use crate::store::stats::{Resolution, SubjectKind as Whose, Window};
 use crate::store::{MemoryStore, View, reserved};
 use args::{
     read_backoff, read_claim, read_deadline, read_key, read_number, read_payload, read_queues,
-    read_settings, read_submit, read_time,
+    read_settings, read_submit, read_time, read_uuids,
 };
 use limits::{read_names, take_pairs};
 use output::{
@@ -192,6 +192,7 @@ scripts!(
     steps_strict_cancel,
     steps_values,
     submit_tasks,
+    time_limit,
     timeout,
     timeout_extremes,
     two_clocks,
@@ -612,11 +613,12 @@ impl Script {
                 queue: "default".into(),
                 limit: read_number(args, "limit")?.try_into()?,
             }),
-            "purge_dead" => {
-                let names = read_names(args.next_pos().ok_or("no names")?);
-                let uuids = names.iter().map(|name| bytes_of(uuid_of(name))).collect();
-                Kind::PurgeDead(durable::PurgeDead { uuids })
-            }
+            "purge_dead" => Kind::PurgeDead(durable::PurgeDead {
+                uuids: read_uuids(args)?,
+            }),
+            "fail_overdue" => Kind::FailOverdue(durable::FailOverdue {
+                uuids: read_uuids(args)?,
+            }),
             "set" => Kind::SetQueue(read_settings(args)?),
             "regroup" => Kind::Regroup(durable::Regroup {
                 queue: args.take_key("queue").unwrap_or("default").into(),

@@ -353,6 +353,7 @@ pub fn print_settings(settings: &durable::QueueSettings) -> Result<String> {
         ),
         ("retention", settings.retention_s.unsigned_abs()),
         ("max_attempts", settings.default_max_attempts.unsigned_abs()),
+        ("time_limit", settings.time_limit_s.unsigned_abs()),
     ];
     for (name, number) in limits.iter().filter(|limit| limit.1 != 0) {
         write!(out, " {name}={number}")?;

@@ -17,7 +17,7 @@ use crate::api::request::backend::Backend;
 use crate::clock;
 use crate::proto::durable::{Command, Extend, HandlerReport, HandlerState, command::Kind};
 use crate::proto::v1alpha1::{WorkAct, WorkAnswer};
-use crate::queue::maintenance::time_limit;
+use crate::queue::rules::time_limit;
 use crate::store::View;
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{HandlerStage, Task};

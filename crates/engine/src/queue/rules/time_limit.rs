@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use corndogs_clock::durations;
 
+use super::release::{Retry, RetryPolicy, to_released_by, with_error};
 use crate::now::Now;
 use crate::proto::durable::FailOverdue;
 use crate::queue::base::step::{Step, for_each_listed};
-use crate::queue::rules::release::{Retry, RetryPolicy, to_released_by, with_error};
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{HandlerStage, StepSource, TIME_LIMIT_EXCEEDED, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
