@@ -102,6 +102,8 @@ def old_server(release: Release, results: Results) -> None:
     gates = "".join(path.read_text(encoding="utf-8") for path in release.tree.root.glob("crates/*/src/version.rs"))
     if "CANCELED_HOLDERS" not in gates:
         lacks.append("canceled_keys")
+    if "TIME_LIMITS" not in gates:
+        lacks.append("queue_time_limit")
     variables["CORNDOGS_TEST_SERVER_LACKS"] = " ".join(lacks)
     run_pytest(results, CURRENT, "tests/clients", server=release.binary, worker=current_binary(), **variables)
 

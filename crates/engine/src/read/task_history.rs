@@ -1,7 +1,9 @@
 //! A task's history in the form that clients see.
 
 use crate::queue::steps::inbox;
-use crate::store::rows::{MIN_RETAINED_TRANSITIONS, Name, Task, TransitionKind};
+use crate::store::rows::{
+    MIN_RETAINED_TRANSITIONS, Name, TIME_LIMIT_EXCEEDED, Task, TransitionKind,
+};
 
 /// A transition as clients see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +37,10 @@ pub fn entries(task: &Task) -> (Vec<HistoryEntry>, u64) {
             TransitionKind::Failed | TransitionKind::Released => {
                 find_text(&task.extras.errors, &transition.attempt)
             }
+            // A framework's worker interrupts its handler if it finds this error.
+            TransitionKind::TimedOut => Some(find_text(&task.extras.errors, &transition.attempt))
+                .filter(|error| error.starts_with(TIME_LIMIT_EXCEEDED))
+                .unwrap_or_default(),
             TransitionKind::Completed | TransitionKind::Canceled | TransitionKind::Expired => {
                 describe_unread(task)
             }

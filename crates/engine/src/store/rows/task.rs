@@ -27,7 +27,7 @@ pub const DEAD: &str = "dead";
 pub const EXPIRED: &str = "expired";
 /// The error of an attempt whose lease expired.
 pub const LEASE_EXPIRED: &str = "lease expired: worker lost or not responding";
-/// The start of the error of an attempt that the server ended at its queue's time limit.
+/// The start of the error of an attempt that the server ended at its queue's time limit. Workers match it, so it never changes.
 pub const TIME_LIMIT_EXCEEDED: &str = "the attempt exceeded its queue's time limit";
 
 /// A stored task, live or archived. An archived task has no payload.
