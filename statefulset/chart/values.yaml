@@ -49,6 +49,15 @@ access:
   # Additional callers and issuers, in access file syntax. With existingSecret, add them to its access.toml instead.
   rules: ""
 
+# Queues, limits and schedules, which a hook applies after each install, upgrade and rollback: a map such as
+# {queue: {mail: {rate-limit: 100/min}}}, or the text of a settings file. See "Queues, limits and schedules" in statefulset/README.md.
+settings:
+applySettings:
+  # Also removes the queue settings, limits and schedules that `settings` omits, including those created with commands or the dashboard.
+  prune: false
+  # Additional client options, as for test.extraArgs.
+  extraArgs: []
+
 # Messages about incidents: see docs/operations/notifications.md.
 notifications:
   # An existing secret whose key `url` is the webhook's URL.

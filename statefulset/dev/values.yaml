@@ -35,3 +35,9 @@ access:
     name = "developer"
     tokens = ["sha256:48a12090a8614fad48f483a118f8072f36f416def8554a7e199f273dac9857ae"]
     may = [{ roles = ["admin"], queues = ["*"] }]
+
+settings:
+  queue:
+    greetings:
+      max-attempts: 5
+      retention: 1h

@@ -48,9 +48,38 @@ securityContext:
   {{- toYaml .root.Values.securityContext | nindent 2 }}
 {{- end -}}
 
+{{/* The TLS options of a command that connects through the client service, as a JSON list. */}}
+{{- define "corndogs.clientFlags" -}}
+{{- $flags := list -}}
+{{- if .Values.tls.certificates -}}
+{{- $flags = list "--tls-server-name" (include "corndogs.fullname" .) -}}
+{{- end -}}
+{{- if and (include "corndogs.clientTls" .) .Values.tls.client.verifyClients -}}
+{{- $flags = concat $flags (list "--tls-cert" "/tls/client/tls.crt" "--tls-key" "/tls/client/tls.key") -}}
+{{- end -}}
+{{- toJson $flags -}}
+{{- end -}}
+
+{{/* The environment variables of such a command. .token is a key of the access secret. */}}
+{{- define "corndogs.clientVariables" -}}
+{{- $root := .root -}}
+{{- $values := $root.Values -}}
+{{- /* A headless service does not translate ports. */ -}}
+{{- $port := eq $values.service.clusterIP "None" | ternary $values.ports.client $values.service.port -}}
+- name: CORNDOGS_ADDRESS
+  value: {{ printf "%s.%s.svc.%s:%d" (include "corndogs.fullname" $root) $root.Release.Namespace $values.clusterDomain (int $port) | quote }}
+- name: CORNDOGS_TOKEN_FILE
+  value: /access/{{ .token }}
+{{- if include "corndogs.clientTls" $root }}
+- name: CORNDOGS_TLS_CA
+  value: /tls/client/ca.crt
+{{- end }}
+{{- end -}}
+
 {{/*
 A hook's Job: .suffix, .events, .weight and .seconds; .containers and .volumes as YAML; and the arguments of hookLabels and hookPod.
-There are no init containers, because Helm would not print their logs.
+There are no init containers other than the list .sidecars, because Helm would not print their logs.
+With .retries, a failed pod is replaced until the time is up, but only that many times if its exit code 2 reports invalid input.
 */}}
 {{- define "corndogs.hookJob" -}}
 {{- $root := .root -}}
@@ -67,7 +96,13 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:
-  backoffLimit: 0
+  backoffLimit: {{ default 0 .retries }}
+  {{- if .retries }}
+  podFailurePolicy:
+    rules:
+      - action: Ignore
+        onExitCodes: {operator: NotIn, values: [2]}
+  {{- end }}
   activeDeadlineSeconds: {{ int64 .seconds }}
   ttlSecondsAfterFinished: {{ int64 $root.Values.hooks.ttlSecondsAfterFinished }}
   template:
@@ -80,6 +115,10 @@ spec:
       {{- end }}
     spec:
       {{- include "corndogs.hookPod" . | nindent 6 }}
+      {{- with .sidecars }}
+      initContainers:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         {{- .containers | trim | nindent 8 }}
       volumes:
@@ -89,6 +128,7 @@ spec:
 {{/*
 The nodes' volumes and mounts for a hook, as JSON. Secrets and ConfigMaps are optional, because the upgrade may be about to create them.
 Volumes of other kinds are omitted: they may be attached to another machine, or not exist yet. Takes the arguments of credentialVolumes.
+With .awaits, for a hook that runs afterwards, the pod waits for them instead: cert-manager may still be issuing the certificate.
 */}}
 {{- define "corndogs.hookFiles" -}}
 {{- $values := .root.Values -}}
@@ -96,7 +136,7 @@ Volumes of other kinds are omitted: they may be attached to another machine, or 
 {{- range concat (include "corndogs.credentialVolumes" . | fromYamlArray) (deepCopy $values.extraVolumes) -}}
 {{- if or .secret .configMap .projected .downwardAPI (hasKey . "emptyDir") -}}
 {{- range prepend (dig "projected" "sources" list .) . -}}
-{{- with .secret | default .configMap -}}{{- $_ := set . "optional" true -}}{{- end -}}
+{{- with and (not $.awaits) (.secret | default .configMap) -}}{{- $_ := set . "optional" true -}}{{- end -}}
 {{- end -}}
 {{- $_ := set $volumes .name . -}}
 {{- end -}}

@@ -44,6 +44,11 @@ spec:
             matchLabels:
               {{- include "corndogs.pushSelector" $ | nindent 14 }}
         {{- end }}
+        {{- if $.Values.settings }}
+        - podSelector:
+            matchLabels:
+              {{- include "corndogs.hookSelector" (dict "root" $ "kind" "hook") | nindent 14 }}
+        {{- end }}
         {{- if $.Values.test.enabled }}
         - podSelector:
             matchLabels:

@@ -24,6 +24,7 @@ import tempfile
 import threading
 import time
 import uuid
+from collections.abc import Iterator
 from pathlib import Path
 
 from chart import NAMESPACE, container, documents, events, hooks, members_of, stateful_set
@@ -35,6 +36,7 @@ SUBNET = "198.18.7."
 SWITCH = 250
 CLIENT = 251
 FIRST_HOST = 10
+JOB_BACKOFF_SECONDS = 10
 # The shell sets the host's name, and then executes the program.
 BECOME = 'printf %s "$0" >/proc/sys/kernel/hostname && exec "$@"'
 
@@ -207,6 +209,10 @@ def write_files(folder, files):
 class HookError(Exception):
     """A hook's container failed. The message has the names of both, and the container's output."""
 
+    def __init__(self, message: str, code: int) -> None:
+        super().__init__(message)
+        self.code = code
+
 
 class Sandbox:
     """The volumes, environment and user of one pod. Nothing is mounted: paths in arguments and variables are rewritten instead."""
@@ -248,7 +254,7 @@ class Sandbox:
 
     def environment(self, one):
         """The environment variables of a container that starts now."""
-        own = {entry["name"]: self._rewrite(one, self._value(entry)) for entry in one["env"]}
+        own = {entry["name"]: self._rewrite(one, self._value(entry)) for entry in one.get("env", [])}
         return {"PATH": os.environ["PATH"], **image_environment(), **own}
 
     def command(self, one, space, host_name):
@@ -406,17 +412,63 @@ class Cluster:
     def run_hooks(self, docs, event):
         """Runs the hooks of a Helm event; raises HookError at the first failure."""
         for doc in hooks(docs.values(), event):
-            if doc["kind"] == "Secret":
+            if doc["kind"] in ("Secret", "ConfigMap"):
                 self._store(doc)
-                continue
-            name, deadline = doc["metadata"]["name"], doc["spec"]["activeDeadlineSeconds"]
-            spec = doc["spec"]["template"]["spec"] if doc["kind"] == "Job" else doc["spec"]
-            sandbox = Sandbox(self, spec)
+            elif doc["spec"].get("backoffLimit"):
+                self._run_retrying_job(doc)
+            else:
+                self._run_hook_pod(doc)
+
+    def _run_retrying_job(self, doc: dict) -> None:
+        """The StatefulSet's update finishes, and the client service gets an endpoint, only after the Job's first pod has failed."""
+        job, failures = doc["spec"], 0
+        [rule] = job["podFailurePolicy"]["rules"]
+        assert (rule["action"], rule["onExitCodes"]["operator"]) == ("Ignore", "NotIn"), f"not supported: {rule}"
+        deadline = time.monotonic() + min(job["activeDeadlineSeconds"], PATIENCE)
+        while True:
+            try:
+                return self._run_hook_pod(doc)
+            except HookError as error:
+                failures += error.code in rule["onExitCodes"]["values"]
+                if failures > job["backoffLimit"] or time.monotonic() > deadline:
+                    raise
+            self.roll()
+            self._route_service(self.pods[0])
+            time.sleep(JOB_BACKOFF_SECONDS if failures else 0.25)
+
+    def _run_hook_pod(self, doc: dict) -> None:
+        name, deadline = doc["metadata"]["name"], doc["spec"]["activeDeadlineSeconds"]
+        spec = doc["spec"]["template"]["spec"] if doc["kind"] == "Job" else doc["spec"]
+        sandbox = Sandbox(self, spec)
+        with contextlib.ExitStack() as sidecars:
             for one in spec.get("initContainers", []) + spec["containers"]:
+                if one.get("restartPolicy") == "Always":
+                    sidecars.enter_context(self._sidecar(sandbox, one, name))
+                    continue
                 command, variables = sandbox.command(one, self.client, name), sandbox.environment(one)
                 ran = subprocess.run(command, capture_output=True, text=True, check=False, timeout=deadline, env=variables)
                 if ran.returncode != 0:
-                    raise HookError(f"{name}/{one['name']}: {ran.stdout}{ran.stderr}")
+                    raise HookError(f"{name}/{one['name']}: {ran.stdout}{ran.stderr}", ran.returncode)
+
+    @contextlib.contextmanager
+    def _sidecar(self, sandbox: Sandbox, one: dict, host_name: str) -> Iterator[None]:
+        """Runs a sidecar container, and waits for its startup probe."""
+        program, *arguments = one["startupProbe"]["exec"]["command"]
+        assert program == "/corndogs", "the image has no other program"
+        probe, variables = sandbox.command({**one, "args": arguments}, self.client, host_name), sandbox.environment(one)
+
+        def has_started() -> bool:
+            return subprocess.run(probe, capture_output=True, check=False, timeout=PATIENCE, env=variables).returncode == 0
+
+        with subprocess.Popen(sandbox.command(one, self.client, host_name), env=variables) as process:
+            try:
+                self.wait(has_started, f"the sidecar {one['name']}")
+                yield
+            finally:
+                process.terminate()
+
+    def _route_service(self, pod: Pod) -> None:
+        self.network.publish(f"{stateful_set(self.docs)['metadata']['name']}.{NAMESPACE}.svc.cluster.local", pod.address)
 
     def deploy(self, docs, action):
         """Performs an install, upgrade or rollback with its hooks, and waits until all pods are updated and ready."""
@@ -447,7 +499,7 @@ class Cluster:
 
     def helm_test(self, pod):
         """Runs the pod of `helm test`, while the client service routes to `pod`."""
-        self.network.publish(f"{stateful_set(self.docs)['metadata']['name']}.{NAMESPACE}.svc.cluster.local", pod.address)
+        self._route_service(pod)
         self.run_hooks(self.docs, "test")
 
     def scale(self):

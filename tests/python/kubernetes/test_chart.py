@@ -87,6 +87,7 @@ VALUE_SETS = {
     "restore": {"backup": {"to": "s3://backups/corndogs", "secretName": "bucket"}, "restore": {"from": "s3://backups/corndogs/one"}},
     "restore from a volume": {"restore": {"from": "one", "volumeClaim": "backups"}, "electionTimeout": "2s"},
     "paused": {"replicas": 0},
+    "settings": {"settings": {"queue": {"mail": {"max-attempts": 10}}}, "applySettings": {"prune": True}},
 }
 # Kubernetes itself doesn't know them.
 FROM_OPERATORS = ("ServiceMonitor", "PrometheusRule", "Certificate", "Issuer")
@@ -119,6 +120,7 @@ def test_kubernetes_knows_every_field(values, docs):
             validate_once(json.dumps(doc))
     more = {"": 0, "chart": 1, "cert-manager": 4}[values.get("tls", {}).get("certificates", "")]
     more += 2 if "backup" in values else 0
+    more += 1 if "settings" in values else 0
     manifest = [doc for doc in docs.values() if not events(doc)]
     assert len(manifest) == {0: 7, 1: 6, 3: 7, 5: 10}[stateful_set(docs)["spec"]["replicas"]] + more
 
@@ -231,7 +233,7 @@ def pod_specs(node):
 
 def all_pods():
     """Yields the source and spec of each pod in the chart and in the plain manifests."""
-    sources = {name: list(documents(VALUE_SETS[name]).values()) for name in ("default", "backups", "backups on a volume", "restore from a volume")}
+    sources = {name: list(documents(VALUE_SETS[name]).values()) for name in ("default", "backups", "backups on a volume", "restore from a volume", "settings")}
     for file in [*STATEFULSET.glob("*.yaml"), *STATEFULSET.glob("manifests/*.yaml")]:
         sources[file.name] = list(yaml.safe_load_all(file.read_text(encoding="utf-8")))
     for source, docs in sources.items():

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 import yaml
 from chart import CHART, container, documents, render, stateful_set
-from servers import BINARY, PATIENCE, ROOT, environment
+from servers import BINARY, PATIENCE, ROOT, Server, environment
 
 DEV = ROOT / "statefulset" / "dev"
 
@@ -93,6 +93,12 @@ def test_forwarded_ports_exist():
 def test_three_nodes_fit_on_one_machine():
     pod = stateful_set(documents({**VALUES, "replicas": 3}))["spec"]["template"]["spec"]
     assert {constraint["whenUnsatisfiable"] for constraint in pod["topologySpreadConstraints"]} == {"ScheduleAnyway"}
+
+
+def test_development_settings_are_valid(server: Server) -> None:
+    file = deployed()["ConfigMap", "corndogs-settings"]["data"]["settings.toml"]
+    apply = [BINARY, "settings", "apply", "-", "-a", f"127.0.0.1:{server.port}"]
+    subprocess.run(apply, input=file, text=True, env=environment(), check=True, timeout=PATIENCE)
 
 
 def test_server_accepts_the_development_token_and_options(start, tmp_path):

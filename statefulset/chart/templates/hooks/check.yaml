@@ -1,4 +1,4 @@
-{{- /* The first step of an upgrade, which changes nothing: validates the new configuration, and verifies the backup of a restore. */}}
+{{- /* The first step of an upgrade, which changes nothing: validates the new configuration and settings, and verifies the backup of a restore. */}}
 {{- define "corndogs.checkContainers" -}}
 {{- $root := .root -}}
 - name: check
@@ -47,8 +47,18 @@
 {{- $_ := set $job "account" $restore.serviceAccountName }}
 {{- $_ := set $job "labels" $restore.podLabels }}
 {{- end }}
+{{- $containers := include "corndogs.checkContainers" (dict "root" . "mounts" $files.mounts "restore" $restore) }}
+{{- if .Values.settings }}
+{{- $settings := include "corndogs.settingsCheck" . | fromYaml }}
+{{- $containers = printf "%s\n%s" $containers (toYaml $settings.containers) }}
+{{- $volumes = concat $volumes $settings.volumes }}
+{{- $_ := set $job "sidecars" $settings.sidecars }}
+{{- $hook := dict "helm.sh/hook" $job.events "helm.sh/hook-weight" "0" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{ include "corndogs.settingsConfigMap" (dict "root" . "suffix" "check" "annotations" $hook) }}
+---
+{{- end }}
 {{- $_ := set $job "volumes" (toYaml $volumes) }}
-{{- $_ := set $job "containers" (include "corndogs.checkContainers" (dict "root" . "mounts" $files.mounts "restore" $restore)) }}
+{{- $_ := set $job "containers" $containers }}
 {{- if not .Values.access.existingSecret }}
 # The nodes' secret has the previous rules until the check has passed.
 apiVersion: v1

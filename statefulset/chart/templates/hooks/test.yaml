@@ -3,15 +3,7 @@
 {{- $root := .root -}}
 {{- $values := $root.Values -}}
 {{- $tls := include "corndogs.clientTls" $root -}}
-{{- /* A headless service does not translate ports. */ -}}
-{{- $port := eq $values.service.clusterIP "None" | ternary $values.ports.client $values.service.port -}}
-{{- $args := concat (list "task" .name) .args -}}
-{{- if $values.tls.certificates -}}
-{{- $args = concat $args (list "--tls-server-name" (include "corndogs.fullname" $root)) -}}
-{{- end -}}
-{{- if and $tls $values.tls.client.verifyClients -}}
-{{- $args = concat $args (list "--tls-cert" "/tls/client/tls.crt" "--tls-key" "/tls/client/tls.key") -}}
-{{- end -}}
+{{- $args := concat (list "task" .name) .args (include "corndogs.clientFlags" $root | fromJsonArray) -}}
 - name: {{ .name }}
   {{- include "corndogs.hookContainer" (dict "root" $root) | nindent 2 }}
   args:
@@ -21,14 +13,7 @@
       valueFrom:
         fieldRef:
           fieldPath: metadata.uid
-    - name: CORNDOGS_ADDRESS
-      value: {{ printf "%s.%s.svc.%s:%d" (include "corndogs.fullname" $root) $root.Release.Namespace $values.clusterDomain (int $port) | quote }}
-    - name: CORNDOGS_TOKEN_FILE
-      value: /access/worker-token
-    {{- if $tls }}
-    - name: CORNDOGS_TLS_CA
-      value: /tls/client/ca.crt
-    {{- end }}
+    {{- include "corndogs.clientVariables" (dict "root" $root "token" "worker-token") | nindent 4 }}
   volumeMounts:
     - name: access
       mountPath: /access

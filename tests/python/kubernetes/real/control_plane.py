@@ -29,6 +29,8 @@ class Release:
         self.hooks = []
         # A hook fails if one of its commands starts with this.
         self.failing = None
+        # The exit codes of the next pods of the Job that applies the settings.
+        self.settings_exits = []
         namespace.supervise = self.finish_hooks
 
     def finish_hooks(self):
@@ -43,6 +45,10 @@ class Release:
             self.hooks.append(Hook(commands, variables, replicas, self.namespace.uids("pods")))
             fails = self.failing and any(command.startswith(self.failing) for command in commands)
             status = json.dumps({"status": {"phase": "Failed" if fails else "Succeeded"}})
+            if name.startswith("corndogs-settings") and self.settings_exits:
+                state = {"terminated": {"exitCode": self.settings_exits.pop(0)}}
+                exited = {"name": "settings", "state": state, "image": "", "imageID": "", "ready": False, "restartCount": 0}
+                status = json.dumps({"status": {"phase": "Failed", "containerStatuses": [exited]}})
             self.namespace.kubectl("patch", "pod", name, "--subresource=status", "--type=merge", "--patch", status)
 
     def deploy(self, *layers, chart=CHART, options=()):

@@ -83,9 +83,10 @@ class Release:
             for status in pod["status"].get("containerStatuses", []):
                 assert status["state"].get("waiting", {}).get("reason") not in HOPELESS, f"{name}: {status['state']}"
 
-    def deploy(self, values=None, check=True):
+    def deploy(self, values=None, check=True, waits=True):
         layers = [VALUES, image_values(setting("IMAGE")), extra_values(), values or {}]
-        return self.namespace.deploy(*layers, chart=CHART, options=("--wait", *TIMEOUT), check=check)
+        options = ("--wait", *TIMEOUT) if waits else TIMEOUT
+        return self.namespace.deploy(*layers, chart=CHART, options=options, check=check)
 
     def deploy_earlier(self, chart):
         known = yaml.safe_load((chart / "values.yaml").read_text())

@@ -2,10 +2,12 @@
 
 import base64
 import json
+from pathlib import Path
 
 import pytest
+from chart import CHART
 from control_plane import Release
-from kube import NODES, RELEASE_0_1_0, backup_claim, extract_earlier_chart, own_namespace, wait_for
+from kube import NODES, RELEASE_0_1_0, Namespace, backup_claim, extract_earlier_chart, own_namespace, wait_for
 
 TLS = {"tls": {"certificates": "chart"}}
 BACKUPS = {"backup": {"volumeClaim": "backups"}, "topologySpread": {"hostname": "ScheduleAnyway"}}
@@ -94,6 +96,36 @@ def test_failed_check_changes_nothing(release):
     release.reject({"access": {"rules": "typo"}, "replicas": 5}, failing="run --check")
     assert len(release.hooks) == 1
     assert release.state() == before
+
+
+def test_settings_are_checked_first_retried_and_rolled_back(release: Release, namespace: Namespace) -> None:
+    def stored() -> str:
+        return namespace.get("configmap", "corndogs-settings")["data"]["settings.toml"]
+
+    release.deploy({"settings": "[queue.first]"})
+    release.await_pods(3)
+    before = release.state()
+    release.reject({"settings": "typo", "podLabels": {"restart": "now"}}, failing="settings apply")
+    assert (len(release.hooks), release.state(), stored()) == (1, before, "[queue.first]")
+
+    # The cluster version rises only after the last pod was replaced.
+    release.settings_exits = [2, 2]
+    release.deploy({"settings": "[queue.second]"})
+    assert (release.settings_exits, stored()) == ([], "[queue.second]")
+    release.helm("rollback", 1)
+    assert (release.hooks[-1], stored()) == (release.hook("settings apply"), "[queue.first]")
+
+
+def test_install_waits_for_the_nodes_but_not_for_invalid_settings(release: Release) -> None:
+    release.settings_exits = [1, 2, 2]
+    release.reject({"settings": "typo"})
+    assert len(release.hooks) == 3
+
+
+def test_settings_can_be_added_to_the_reused_values_of_the_earlier_release(release: Release, tmp_path: Path) -> None:
+    release.deploy(chart=extract_earlier_chart(tmp_path))
+    release.helm("upgrade", CHART, "--reuse-values", "--set", "settings.queue.mail.max-attempts=10")
+    assert release.hooks[-1].commands[0].startswith("settings apply")
 
 
 def test_scaling_keeps_the_pod_template_and_removes_voters_before_pods(release):

@@ -2,6 +2,7 @@
 
 import re
 import secrets
+import tomllib
 
 import pytest
 from kube import EARLIER_RELEASE, NODES, backup_claim, extract_earlier_chart, own_namespace, setting, wait_for
@@ -107,6 +108,44 @@ def failed_hook_logs(release):
         release.namespace.kubectl("logs", name, "--all-containers", "--ignore-errors", check=False).stdout
         for name in failed
     )
+
+
+def test_settings(table: Table) -> None:
+    """In a namespace of its own, so that it needs no other step. The install doesn't wait for its node."""
+    values = {"replicas": 1, "tls": {"certificates": "chart"}, "backup": {"volumeClaim": ""}}
+
+    def declaring(attempts: int, cron: str) -> dict:
+        schedule = {"cron": cron, "queue": "mail"}
+        return values | {"settings": {"queue": {"mail": {"max-attempts": attempts}}, "schedule": {"nightly": schedule}}}
+
+    with own_namespace() as namespace:
+        release = Release(namespace)
+
+        def run(*arguments: str) -> str:
+            return release.read("exec", "corndogs-0", "-c", "corndogs", "--", "/corndogs", *arguments)
+
+        def exported() -> tuple[int, str]:
+            file = tomllib.loads(run("settings", "export"))
+            return file["queue"]["mail"]["max-attempts"], file["schedule"]["nightly"]["cron"]
+
+        with table.step("Install with `settings` and TLS", namespace):
+            release.deploy(declaring(10, "0 3 * * *"), waits=False)
+            assert exported() == (10, "0 3 * * *")
+        with table.step("Changed `settings` keep pauses", namespace):
+            run("queue", "pause", "mail")
+            run("schedule", "pause", "nightly")
+            processes = release.processes()
+            release.deploy(declaring(20, "0 4 * * *"))
+            assert (exported(), release.processes()) == ((20, "0 4 * * *"), processes)
+            assert release.corndogs("queue", "get", "mail")[0]["settings"]["paused"]
+            assert release.corndogs("schedule", "get", "nightly")[0]["schedule"]["paused"]
+        with table.step("Invalid `settings` fail the upgrade", namespace):
+            template = namespace.get("statefulset", "corndogs")["spec"]["template"]
+            code, output = release.deploy(declaring(30, "0 25 * * *") | {"podLabels": {"restart": "now"}}, check=False)
+            assert code != 0, output
+            assert "nightly" in output + failed_hook_logs(release), output
+            assert (exported(), release.processes()) == ((20, "0 4 * * *"), processes)
+            assert namespace.get("statefulset", "corndogs")["spec"]["template"] == template
 
 
 def test_scale_up(step, release):

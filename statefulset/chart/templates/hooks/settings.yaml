@@ -1,0 +1,35 @@
+{{- define "corndogs.settingsContainer" -}}
+{{- $own := default dict .root.Values.applySettings -}}
+{{- $args := list "settings" "apply" "/settings-file/settings.toml" "--yes" -}}
+{{- if $own.prune -}}{{- $args = append $args "--prune" -}}{{- end -}}
+- name: settings
+  {{- include "corndogs.hookContainer" (dict "root" .root) | nindent 2 }}
+  args:
+    {{- concat $args (include "corndogs.clientFlags" .root | fromJsonArray) (default list $own.extraArgs) | include "corndogs.arguments" | trim | nindent 4 }}
+  env:
+    {{- include "corndogs.clientVariables" (dict "root" .root "token" "operator-token") | nindent 4 }}
+  volumeMounts:
+    {{- append .mounts (dict "name" "settings-file" "mountPath" "/settings-file" "readOnly" true) | toYaml | nindent 4 }}
+{{- end }}
+
+{{- if .Values.settings }}
+{{- if not .Values.hooks.enabled }}
+{{- fail "settings has no effect, because hooks.enabled is false\nhint: enable the hooks, or remove the value and run `corndogs settings apply` instead" }}
+{{- end }}
+{{- include "corndogs.checkSettingsMap" (dict "keys" (list "settings") "value" .Values.settings) }}
+# Not a hook, because Argo CD would not notice its changes.
+{{ include "corndogs.settingsConfigMap" (dict "root" . "suffix" "settings") }}
+{{- if .Values.replicas }}
+{{- $files := include "corndogs.hookFiles" (dict "root" . "rules" "rules" "awaits" true) | fromJson }}
+{{- $file := dict "name" "settings-file" "configMap" (dict "name" (printf "%s-settings" (include "corndogs.fullname" .))) }}
+{{- $job := dict "root" . "suffix" "settings" "events" "post-install,post-upgrade,post-rollback" "weight" 4 }}
+{{- /* A setting is invalid until the cluster version supports it: seconds after an install on earlier data, or after a whole upgrade. */}}
+{{- $_ := set $job "retries" (ternary 1 100 .Release.IsInstall) }}
+{{- $_ := set $job "seconds" (add .Values.hooks.waitSeconds .Values.hooks.timeoutSeconds) }}
+{{- $_ := set $job "volumes" (append $files.volumes $file | toYaml) }}
+{{- $_ := set $job "containers" (include "corndogs.settingsContainer" (dict "root" . "mounts" $files.mounts)) }}
+---
+# Retries, because without --wait the nodes are still starting or being replaced.
+{{ include "corndogs.hookJob" $job }}
+{{- end }}
+{{- end }}
