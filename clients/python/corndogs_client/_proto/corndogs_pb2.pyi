@@ -1,6 +1,7 @@
 from corndogs_client._proto import figures_pb2 as _figures_pb2
 from corndogs_client._proto import incidents_pb2 as _incidents_pb2
 from corndogs_client._proto import limits_pb2 as _limits_pb2
+from corndogs_client._proto import logs_pb2 as _logs_pb2
 from corndogs_client._proto import looking_pb2 as _looking_pb2
 from corndogs_client._proto import queues_pb2 as _queues_pb2
 from corndogs_client._proto import steps_pb2 as _steps_pb2
