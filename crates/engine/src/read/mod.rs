@@ -21,4 +21,5 @@ pub mod overview;
 pub mod queue_stats;
 pub mod stuck;
 pub mod task_history;
+pub mod task_logs;
 pub mod wait_reasons;

@@ -23,8 +23,8 @@ use super::request::authorization::{
 use super::request::backend::Backend;
 use super::request::call_runner::CallRunner;
 use super::tasks::{
-    bulk, celery, completions, finish_attempt, id_lookup, inspect, lifecycle, list, rerun, steps,
-    submit, submit_each,
+    bulk, celery, completions, finish_attempt, id_lookup, inspect, lifecycle, list, logs, rerun,
+    steps, submit, submit_each,
 };
 use super::workflows::{cancel_run, get_run, list_runs, parts};
 use crate::access::{AccessDenied, RoleScope};
@@ -202,6 +202,11 @@ calls! {
             };
         GetTaskHistory: run_read(inspect::get_history),
             GetTaskHistoryRequest: |r, needs| needs.require_on_task(ANY_ROLE, &r.uuid, "", 0);
+        // Each write is authorized separately. Repeating one is harmless, so the call stores no idempotency record.
+        WriteTaskLogs: run_read(logs::write),
+            WriteTaskLogsRequest: |_, needs| needs.require(WORK, RoleScope::AnyQueue);
+        ReadTaskLogs: run_read(logs::read),
+            ReadTaskLogsRequest: |r, needs| needs.require_on_task(READ, &r.uuid, "", 0);
         GetParts: run_read(parts::get),
             GetPartsRequest: |r, needs| needs.require_on_task(ANY_ROLE, &r.uuid, "", 0);
         ListTasks: run_read(list::list),

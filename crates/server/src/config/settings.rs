@@ -82,6 +82,10 @@ pub struct Config {
     pub result_retention: Duration,
     /// The approximate size limit of all results, in bytes.
     pub max_results: SizeLimit,
+    /// How long task logs are kept.
+    pub log_retention: Duration,
+    /// The size limit of task logs.
+    pub max_logs: SizeLimit,
     /// Threads that serve connections; `None` is all cores but two.
     pub io_threads: Option<usize>,
     /// The maximum size of a task's payload, in bytes.
@@ -172,6 +176,8 @@ impl Default for Config {
             idempotency_window: Duration::from_secs(600),
             result_retention: Duration::from_secs(24 * 3600),
             max_results: SizeLimit::Auto,
+            log_retention: Duration::from_secs(7 * 24 * 3600),
+            max_logs: SizeLimit::Auto,
             io_threads: None,
             max_payload: 1 << 20,
             max_message: 16 << 20,

@@ -385,6 +385,8 @@ fn node_options(config: &Config) -> NodeOptions {
             idempotency_window: config.idempotency_window,
             is_window_explicit: config.is_explicit("idempotency-window"),
             max_results: config.max_results,
+            log_retention: config.log_retention,
+            max_logs: config.max_logs,
         },
         snapshot_every: config.snapshot_every,
         scrub_every: config.scrub_every,

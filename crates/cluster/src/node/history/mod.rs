@@ -8,6 +8,7 @@ mod archive;
 mod archive_stats;
 mod dead_tasks;
 mod eviction;
+mod logs;
 mod payloads;
 mod records;
 mod retention;
@@ -35,7 +36,11 @@ pub(super) fn start(node: &Node) {
     background::spawn(enforce_retention(node.clone()));
     background::spawn(archive::enforce_size(node.clone()));
     background::spawn(eviction::enforce_size(node.clone()));
-    background::spawn(records::enforce_size(node.clone()));
+    background::spawn(records::enforce_size(
+        node.clone(),
+        records::Limited::records(),
+    ));
+    background::spawn(records::enforce_size(node.clone(), records::Limited::Logs));
     background::spawn(payloads::replicate_default(node.clone()));
     background::spawn(payloads::enforce_limits(node.clone()));
     background::spawn(dead_tasks::enforce_retention(node.clone()));

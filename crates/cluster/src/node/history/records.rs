@@ -6,13 +6,14 @@ use std::time::Duration;
 use metrics::counter;
 
 use super::eviction::Deleter;
-use super::may_enforce_size;
+use super::{logs, may_enforce_size};
 use crate::clock;
 use crate::node::step_throttle::{MAX_STEP_TASKS, StepThrottle};
 use crate::node::{Node, NodeError};
 use crate::proto::durable::WriteRecords;
 use crate::queue::record_limit::candidates::{Candidates, Scan};
 use crate::queue::record_limit::shares::{self, Oversized};
+use crate::store::history_size::{HistorySize, Pool};
 use crate::store::rows::{ExpiringKind, Name};
 
 /// A scan that finds nothing is repeated after this multiple of its duration, up to a maximum.
@@ -58,15 +59,26 @@ struct LastScan {
     next_at: Duration,
 }
 
+/// The pool whose limit is enforced.
+pub(super) enum Limited {
+    Records(Deleter),
+    Logs,
+}
+
+impl Limited {
+    pub fn records() -> Self {
+        count_rejected(0);
+        Self::Records(Deleter::new(ExpiringKind::Record))
+    }
+}
+
 /// Runs until the node stops.
-pub(super) async fn enforce_size(node: Node) {
-    count_rejected(0);
-    let mut deleter = Deleter::new(ExpiringKind::Record);
+pub(super) async fn enforce_size(node: Node, mut limited: Limited) {
     let mut scans = BTreeMap::new();
     loop {
         if !may_enforce_size(&node).await {
             scans.clear();
-        } else if let Err(error) = evict(&node, &mut deleter, &mut scans).await {
+        } else if let Err(error) = evict(&node, &mut limited, &mut scans).await {
             scans.clear();
             tracing::warn!(%error, "cannot delete old records; will retry");
         }
@@ -76,18 +88,22 @@ pub(super) async fn enforce_size(node: Node) {
 /// Deletes the current excess, with at most one scan of each namespace, so that none starves the others.
 async fn evict(
     node: &Node,
-    deleter: &mut Deleter,
+    limited: &mut Limited,
     scans: &mut BTreeMap<Name, LastScan>,
 ) -> Result<(), NodeError> {
-    let max_bytes = node.max_result_bytes();
-    let sizes = node.read_local(|view| Ok(view.ledger().history().clone()))?;
+    let (pool, max_bytes): (fn(&HistorySize) -> &Pool, _) = match limited {
+        Limited::Records(_) => (HistorySize::records, node.max_result_bytes()),
+        Limited::Logs => (HistorySize::logs, node.max_log_bytes()),
+    };
+    let sizes = node.read_local(|view| Ok(pool(view.ledger().history()).clone()))?;
     // This keeps the memory of all candidates proportional to the limit.
     scans.retain(|namespace, last| sizes.namespace_bytes(namespace) > last.namespace_bytes / 2);
     let mut steps = StepThrottle::foreground(MAX_STEP_TASKS);
     for oversized in shares::oversized(&sizes, max_bytes) {
         tokio::task::coop::consume_budget().await;
-        let read_excess =
-            || node.read_local(|view| Ok(oversized.excess(view.ledger().history(), max_bytes)));
+        let read_excess = || {
+            node.read_local(|view| Ok(oversized.excess(pool(view.ledger().history()), max_bytes)))
+        };
         if read_excess()? == 0 {
             continue;
         }
@@ -99,7 +115,12 @@ async fn evict(
         while excess > 0 && !last.candidates.is_empty() && node.is_ready_leader() {
             let rows =
                 node.read_local(|view| last.candidates.take(view, &mut excess, MAX_STEP_TASKS))?;
-            deleter.delete(node, &mut steps, rows, max_bytes).await?;
+            match limited {
+                Limited::Records(deleter) => {
+                    deleter.delete(node, &mut steps, rows, max_bytes).await?
+                }
+                Limited::Logs => logs::delete(node, &mut steps, &oversized.namespace, rows).await?,
+            }
         }
     }
     Ok(())

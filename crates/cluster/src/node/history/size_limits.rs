@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::logs::LogRate;
 use crate::node::Node;
 use crate::store::rows::ExpiringKind;
 
@@ -15,8 +16,10 @@ const ARCHIVE_DIVISOR: u64 = 10;
 const RESULTS_DIVISOR: u64 = 16;
 const RESPONSES_DIVISOR: u64 = 20;
 const RUNS_DIVISOR: u64 = 40;
+const LOGS_DIVISOR: u64 = 32;
 /// The cap on the default size limit of results, however large the volume is.
 const MAX_DEFAULT_RESULT_BYTES: u64 = 1 << 30;
+const MAX_DEFAULT_LOG_BYTES: u64 = 256 << 20;
 /// Other data on a shared disk never restricts the archive to less than this.
 const MIN_ARCHIVE_BYTES: u64 = 16 << 20;
 /// How often a node asks the other members for the size of their volumes.
@@ -51,6 +54,10 @@ pub struct HistoryOptions {
     pub is_window_explicit: bool,
     /// The size limit of results.
     pub max_results: SizeLimit,
+    /// How long task logs are kept.
+    pub log_retention: Duration,
+    /// The size limit of task logs.
+    pub max_logs: SizeLimit,
 }
 
 /// The volume of a member.
@@ -68,6 +75,7 @@ pub struct HistoryLimits {
     peers: Mutex<BTreeMap<u64, Volume>>,
     /// The last default limit of the archive.
     archive_bytes: Mutex<u64>,
+    pub(super) log_rate: LogRate,
 }
 
 impl HistoryLimits {
@@ -76,6 +84,7 @@ impl HistoryLimits {
             options,
             peers: Mutex::default(),
             archive_bytes: Mutex::new(u64::MAX),
+            log_rate: LogRate::default(),
         }
     }
 }
@@ -115,11 +124,28 @@ impl Node {
 
     /// The size limit of all results.
     pub fn max_result_bytes(&self) -> u64 {
-        match self.history.options.max_results {
-            SizeLimit::Auto => {
-                let share = self.volume_fraction(RESULTS_DIVISOR);
-                share.unwrap_or(u64::MAX).min(MAX_DEFAULT_RESULT_BYTES)
-            }
+        self.resolve_limit(
+            self.history.options.max_results,
+            RESULTS_DIVISOR,
+            MAX_DEFAULT_RESULT_BYTES,
+        )
+    }
+
+    /// The size limit of all task logs.
+    pub fn max_log_bytes(&self) -> u64 {
+        self.resolve_limit(
+            self.history.options.max_logs,
+            LOGS_DIVISOR,
+            MAX_DEFAULT_LOG_BYTES,
+        )
+    }
+
+    fn resolve_limit(&self, limit: SizeLimit, divisor: u64, max_default: u64) -> u64 {
+        match limit {
+            SizeLimit::Auto => self
+                .volume_fraction(divisor)
+                .unwrap_or(u64::MAX)
+                .min(max_default),
             SizeLimit::Bytes(bytes) => bytes,
             SizeLimit::Off => u64::MAX,
         }

@@ -6,8 +6,8 @@ use std::cmp::Reverse;
 use super::celery;
 use crate::proto::durable::WriteRecords;
 use crate::queue::records;
-use crate::store::history_size::HistorySize;
-use crate::store::rows::{ExpiringKind, Name};
+use crate::store::history_size::Pool;
+use crate::store::rows::Name;
 use crate::store::{StoreError, View};
 
 /// How far a namespace may exceed its share, so that writes continue while the leader looks for its oldest records.
@@ -33,9 +33,9 @@ impl Oversized {
     }
 
     /// How many bytes must be evicted, given the current sizes.
-    pub fn excess(&self, sizes: &HistorySize, max_bytes: u64) -> u64 {
+    pub fn excess(&self, sizes: &Pool, max_bytes: u64) -> u64 {
         let own = sizes.namespace_bytes(&self.namespace);
-        let total = sizes.bytes_of(ExpiringKind::Record);
+        let total = sizes.bytes();
         own.saturating_sub(self.share_bytes)
             .min(total.saturating_sub(max_bytes))
     }
@@ -46,14 +46,14 @@ fn without_headroom(bytes: u64) -> u64 {
 }
 
 /// The total size if no namespace were larger than `cap`.
-fn capped_total(sizes: &HistorySize, cap: u64) -> u64 {
+fn capped_total(sizes: &Pool, cap: u64) -> u64 {
     let namespaces = sizes.namespaces().iter();
     namespaces.map(|(_, bytes)| cap.min(*bytes)).sum()
 }
 
 /// The namespaces that exceed their share, largest first.
-pub fn oversized(sizes: &HistorySize, max_bytes: u64) -> Vec<Oversized> {
-    if sizes.bytes_of(ExpiringKind::Record) <= max_bytes {
+pub fn oversized(sizes: &Pool, max_bytes: u64) -> Vec<Oversized> {
+    if sizes.bytes() <= max_bytes {
         return Vec::new();
     }
     let (mut share_bytes, mut too_large) = (0, max_bytes + 1);
@@ -83,7 +83,7 @@ pub fn oversized(sizes: &HistorySize, max_bytes: u64) -> Vec<Oversized> {
 /// # Errors
 /// If the store can't read a record.
 pub fn admits(view: &dyn View, command: &WriteRecords, max_bytes: u64) -> Result<bool, StoreError> {
-    let sizes = view.ledger().history();
+    let sizes = view.ledger().history().pool_of(&command.namespace);
     let own = sizes.namespace_bytes(&command.namespace);
     let written = command.writes.iter().map(|write| write.value.len() as u64);
     // Not their sum, because eviction makes space only after the write.
@@ -92,16 +92,15 @@ pub fn admits(view: &dyn View, command: &WriteRecords, max_bytes: u64) -> Result
 }
 
 /// Whether a namespace's share is at least `needed`.
-fn fits(sizes: &HistorySize, namespace: &str, needed: u64, max_bytes: u64) -> bool {
+fn fits(sizes: &Pool, namespace: &str, needed: u64, max_bytes: u64) -> bool {
     let own = sizes.namespace_bytes(namespace);
     let leaves_space = |others: u64| others + needed <= max_bytes;
-    leaves_space(sizes.bytes_of(ExpiringKind::Record) - own)
-        || leaves_space(capped_total(sizes, needed) - own.min(needed))
+    leaves_space(sizes.bytes() - own) || leaves_space(capped_total(sizes, needed) - own.min(needed))
 }
 
 /// Whether a bulk cancellation may add notices of this size to a queue's namespace.
 pub fn admits_notices(view: &dyn View, queue: &str, bytes: u64, max_bytes: u64) -> bool {
-    let sizes = view.ledger().history();
+    let sizes = view.ledger().history().records();
     let needed = sizes.namespace_bytes(queue) + bytes;
     needed <= max_bytes / NOTICE_DIVISOR && fits(sizes, queue, needed, max_bytes)
 }
@@ -116,7 +115,7 @@ pub fn is_full_of_entries(
     command: &WriteRecords,
     max_bytes: u64,
 ) -> Result<bool, StoreError> {
-    let (sizes, namespace) = (view.ledger().history(), &command.namespace);
+    let (sizes, namespace) = (view.ledger().history().records(), &command.namespace);
     let mut writes = command.writes.iter();
     let Some(write) = writes.find(|write| write.ttl_s > 0 && !write.entry.is_empty()) else {
         return Ok(false);

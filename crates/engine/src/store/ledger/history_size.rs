@@ -25,9 +25,43 @@ pub struct HistorySize {
     kept_bytes: u64,
     response_bytes: u64,
     run_bytes: u64,
-    record_bytes: u64,
+    records: Pool,
+    logs: Pool,
+}
+
+/// Begins the namespaces of task logs. No client's namespace has a control character.
+pub const LOG_NAMESPACE_MARK: char = '\u{1e}';
+
+/// The keyed records that share a size limit. All sizes are approximate.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Pool {
+    bytes: u64,
     namespaces: CowMap<u64>,
     entries: CowMap<u64>,
+}
+
+impl Pool {
+    /// The size of all its records.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// The size of each namespace that has records.
+    pub fn namespaces(&self) -> &CowMap<u64> {
+        &self.namespaces
+    }
+
+    /// The size of one namespace.
+    pub fn namespace_bytes(&self, namespace: &str) -> u64 {
+        self.namespaces
+            .get(namespace)
+            .map_or(0, |(_, bytes)| *bytes)
+    }
+
+    /// The size of the entries of one namespace's records.
+    pub fn entry_bytes(&self, namespace: &str) -> u64 {
+        self.entries.get(namespace).map_or(0, |(_, bytes)| *bytes)
+    }
 }
 
 impl HistorySize {
@@ -51,25 +85,26 @@ impl HistorySize {
         match kind {
             ExpiringKind::Response => self.response_bytes,
             ExpiringKind::Run => self.run_bytes,
-            ExpiringKind::Record => self.record_bytes,
+            ExpiringKind::Record => self.records.bytes,
         }
     }
 
-    /// The approximate size of each namespace that has keyed records.
-    pub fn namespaces(&self) -> &CowMap<u64> {
-        &self.namespaces
+    /// The records that clients write.
+    pub fn records(&self) -> &Pool {
+        &self.records
     }
 
-    /// The approximate size of one namespace.
-    pub fn namespace_bytes(&self, namespace: &str) -> u64 {
-        self.namespaces
-            .get(namespace)
-            .map_or(0, |(_, bytes)| *bytes)
+    /// The records of task logs.
+    pub fn logs(&self) -> &Pool {
+        &self.logs
     }
 
-    /// The approximate size of the entries of one namespace's records.
-    pub fn entry_bytes(&self, namespace: &str) -> u64 {
-        self.entries.get(namespace).map_or(0, |(_, bytes)| *bytes)
+    /// The pool that a namespace belongs to.
+    pub fn pool_of(&self, namespace: &str) -> &Pool {
+        match namespace.starts_with(LOG_NAMESPACE_MARK) {
+            true => &self.logs,
+            false => &self.records,
+        }
     }
 
     /// Counts a row of a checkpoint or snapshot. A queue's buckets must come oldest first.
@@ -129,10 +164,18 @@ impl HistorySize {
 
     fn for_each_namespace_sum(&mut self, key: &str, change: impl Fn(&mut CowMap<u64>, &str)) {
         if let Some(ExpiringKey::Record(namespace, _, entry)) = ExpiringKey::parse(key) {
-            change(&mut self.namespaces, namespace);
+            let pool = self.pool_mut(namespace);
+            change(&mut pool.namespaces, namespace);
             if !entry.is_empty() {
-                change(&mut self.entries, namespace);
+                change(&mut pool.entries, namespace);
             }
+        }
+    }
+
+    fn pool_mut(&mut self, namespace: &str) -> &mut Pool {
+        match namespace.starts_with(LOG_NAMESPACE_MARK) {
+            true => &mut self.logs,
+            false => &mut self.records,
         }
     }
 
@@ -143,7 +186,10 @@ impl HistorySize {
         Some(match ExpiringKind::of(key)? {
             ExpiringKind::Response => &mut self.response_bytes,
             ExpiringKind::Run => &mut self.run_bytes,
-            ExpiringKind::Record => &mut self.record_bytes,
+            ExpiringKind::Record => match ExpiringKey::parse(key)? {
+                ExpiringKey::Record(namespace, ..) => &mut self.pool_mut(namespace).bytes,
+                _ => return None,
+            },
         })
     }
 }

@@ -15,6 +15,7 @@ mod key_lookup;
 pub(super) mod lifecycle;
 pub(super) mod list;
 pub(super) mod list_filter;
+pub(super) mod logs;
 pub(super) mod rerun;
 mod search_query;
 mod search_term;

@@ -42,6 +42,14 @@ fn describe_safeguards() {
         "corndogs_record_writes_rejected_total",
         "WriteRecords calls that this node rejected because their namespace was full"
     );
+    describe_counter!(
+        "corndogs_task_log_dropped_bytes_total",
+        "Text of task logs that this node did not store because of their rate, their size limit or a full disk; workers may send it again"
+    );
+    describe_counter!(
+        "corndogs_task_log_evicted_pages_total",
+        "Pages of task logs that this node, as leader, deleted early because of their size limit"
+    );
 }
 
 /// Registers the descriptions of all these metrics.

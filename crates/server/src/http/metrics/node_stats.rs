@@ -138,12 +138,16 @@ fn write_replication(text: &mut MetricsText, node: &Node) {
     );
 }
 
-/// The archive, idempotency keys, runs and records.
+/// The archive, idempotency keys, runs, records and task logs.
 fn write_history(text: &mut MetricsText, node: &Node) {
     let sizes = node.read_local(|view| {
-        Ok(ExpiringKind::ALL.map(|kind| (kind, view.ledger().history().bytes_of(kind))))
+        let history = view.ledger().history();
+        Ok((
+            ExpiringKind::ALL.map(|kind| (kind, history.bytes_of(kind))),
+            history.logs().bytes(),
+        ))
     });
-    let (Ok(sizes), Ok(archive)) = (sizes, node.archive_stats()) else {
+    let (Ok((sizes, log_bytes)), Ok(archive)) = (sizes, node.archive_stats()) else {
         return;
     };
     text.gauge(
@@ -166,15 +170,20 @@ fn write_history(text: &mut MetricsText, node: &Node) {
         [("archive", archive.total_bytes(), archive.max_bytes)]
             .into_iter()
             .chain(sizes)
+            .chain([(
+                "logs",
+                log_bytes,
+                Some(node.max_log_bytes()).filter(|max| *max < u64::MAX),
+            )])
     };
     text.gauges(
         "corndogs_history_bytes",
-        "Approximate size of the archive, idempotency keys, runs and records, in bytes",
+        "Approximate size of the archive, idempotency keys, runs, records and task logs, in bytes",
         all().map(|(kind, bytes, _)| ([("kind", kind)], bytes)),
     );
     text.gauges(
         "corndogs_history_limit_bytes",
-        "Size limits of the archive, idempotency keys and runs, in bytes",
+        "Size limits of the archive, idempotency keys, runs, records and task logs, in bytes",
         all().filter_map(|(kind, _, limit)| Some(([("kind", kind)], limit?))),
     );
 }

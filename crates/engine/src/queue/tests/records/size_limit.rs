@@ -180,7 +180,7 @@ fn only_the_largest_namespaces_lose_records_or_reject_writes() {
         (100_000, vec![("c", 44, true), ("b", 44, false)]),
         (0, vec![("c", 0, true), ("b", 0, true), ("a", 0, true)]),
     ] {
-        let found = shares::oversized(view.ledger().history(), max_bytes);
+        let found = shares::oversized(view.ledger().history().records(), max_bytes);
         let found = found
             .iter()
             .map(|it| (&*it.namespace, it.share_bytes / 1000, it.is_full()));
@@ -229,6 +229,14 @@ fn evictions_are_counted_by_period_from_version_7_on() {
             periods.last().map(|period| period.records)
         });
         assert_eq!(counts, expected);
-        assert!(stores.memory.ledger().history().namespaces().is_empty());
+        assert!(
+            stores
+                .memory
+                .ledger()
+                .history()
+                .records()
+                .namespaces()
+                .is_empty()
+        );
     }
 }

@@ -18,8 +18,12 @@ pub fn incidents(
     since_ns: i64,
     now_ns: i64,
 ) -> Result<Vec<Incident>, NodeError> {
-    let (sizes, periods) =
-        node.read_local(|view| Ok((view.ledger().history().clone(), evictions::read(view)?)))?;
+    let (sizes, periods) = node.read_local(|view| {
+        Ok((
+            view.ledger().history().records().clone(),
+            evictions::read(view)?,
+        ))
+    })?;
     let full = shares::oversized(&sizes, node.max_result_bytes())
         .into_iter()
         .filter(|one| one.is_full() && sees(&one.namespace))

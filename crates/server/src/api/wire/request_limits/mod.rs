@@ -36,7 +36,7 @@ const MAX_NAMESPACES: usize = 8;
 const MAX_TRIGGER_ENTRIES: usize = 1000;
 
 /// The maximum number of entries for each repeated field and map in a request.
-const ENTRY_LIMITS: [(&str, usize); 39] = [
+const ENTRY_LIMITS: [(&str, usize); 40] = [
     ("FindTasksRequest.ids", MAX_FOUND_IDS),
     ("FinishAttemptRequest.tasks", MAX_FURTHER_TASKS),
     ("FinishAttemptRequest.records", MAX_NAMESPACES),
@@ -46,6 +46,7 @@ const ENTRY_LIMITS: [(&str, usize); 39] = [
     ("SuspendTaskRequest.used", MAX_COSTS),
     ("SuspendTaskRequest.waits", MAX_BATCH_TASKS),
     ("WriteRecordsRequest.writes", MAX_BATCH_TASKS),
+    ("WriteTaskLogsRequest.writes", MAX_BATCH_TASKS),
     ("ReadRecordsRequest.queries", MAX_BATCH_TASKS),
     ("SubmitTasksRequest.tasks", MAX_BATCH_TASKS),
     ("SubmitEachRequest.submits", MAX_BATCH_TASKS),
