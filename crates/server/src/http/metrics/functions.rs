@@ -4,7 +4,7 @@ use std::io;
 
 use crate::http::prometheus_text::MetricsText;
 use crate::node::Node;
-use crate::queue::read::{functions, overview};
+use crate::read::{functions, overview};
 use crate::store::stats::{Event, StatsCell, Subject};
 
 /// The maximum number of functions with these metrics.

@@ -25,7 +25,7 @@ use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, Promet
 use super::prometheus_text::MetricsText;
 use crate::node::Node;
 use crate::output::STDERR;
-use crate::queue::read::overview::OverviewSnapshot;
+use crate::read::overview::OverviewSnapshot;
 use crate::store::counts::Queues;
 use crate::store::rows::Totals;
 use crate::tls::ServerTls;

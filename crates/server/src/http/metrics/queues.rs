@@ -10,11 +10,11 @@ use std::io;
 use crate::blocking::SerialWorker;
 use crate::http::prometheus_text::MetricsText;
 use crate::node::Node;
-use crate::queue::read::attention::TaskCounts;
-use crate::queue::read::blocking_limits::{self, BlockingLimit};
-use crate::queue::read::longest_wait;
-use crate::queue::read::overview::{Overview, OverviewSnapshot, QueueSelection};
-use crate::queue::read::queue_stats::EventTotals;
+use crate::read::attention::TaskCounts;
+use crate::read::blocking_limits::{self, BlockingLimit};
+use crate::read::longest_wait;
+use crate::read::overview::{Overview, OverviewSnapshot, QueueSelection};
+use crate::read::queue_stats::EventTotals;
 use crate::store::rows::Name;
 use crate::store::{StoreError, View};
 
