@@ -104,6 +104,7 @@ nav:
       - statefulset/README.md
       - cluster/README.md
       - operations/configuration.md
+      - operations/settings-file.md
       - operations/high-availability.md
       - operations/monitoring.md
       - operations/dashboard.md

@@ -90,6 +90,8 @@ commands! {
     #[command(subcommand)]
     call Limit(commands::limit::LimitCommand),
     #[command(subcommand)]
+    call Settings(commands::settings::SettingsCommand),
+    #[command(subcommand)]
     call Cluster(commands::cluster::ClusterCommand),
     #[command(subcommand)]
     call Notifications(commands::notifications::NotificationsCommand),

@@ -36,6 +36,7 @@ pub mod queue;
 pub mod run;
 pub mod runs;
 pub mod schedule;
+pub mod settings;
 pub mod stats;
 pub mod task;
 pub mod work;

@@ -10,6 +10,7 @@ use corndogs_console::escape::shell_quote;
 use corndogs_console::notice::print_note;
 use corndogs_console::rpc_error::{format_status, is_node_failure, is_outcome_unknown};
 use futures::future::LocalBoxFuture;
+use parking_lot::Mutex;
 use serde::Serialize;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Request, Response, Status};
@@ -93,6 +94,11 @@ pub struct ClientFlags {
     node: AtomicUsize,
     #[arg(skip)]
     has_repeated_change: AtomicBool,
+    #[arg(skip)]
+    makes_many_calls: bool,
+    /// With `makes_many_calls`, the connection of the last call, unless its node has failed.
+    #[arg(skip)]
+    kept_channel: Mutex<Option<Channel>>,
 }
 
 /// Flags of the commands that change something.
@@ -107,6 +113,16 @@ pub struct MutationFlags {
     idempotency_key: Option<MetadataValue<Ascii>>,
     #[arg(skip)]
     is_unrepeatable: AtomicBool,
+}
+
+impl From<ClientFlags> for MutationFlags {
+    fn from(client: ClientFlags) -> Self {
+        Self {
+            client,
+            idempotency_key: None,
+            is_unrepeatable: AtomicBool::new(false),
+        }
+    }
 }
 
 type PendingCall<'a> = LocalBoxFuture<'a, Result<(), Status>>;
@@ -139,8 +155,13 @@ impl ClientFlags {
         resolve(self.address.as_deref(), self.port)
     }
 
+    /// Makes later calls share a connection, and retries them even if there is only one address.
+    pub fn prepare_for_many_calls(&mut self) {
+        self.makes_many_calls = true;
+    }
+
     pub fn can_fail_over(&self) -> bool {
-        self.addresses().is_ok_and(|addresses| addresses.len() > 1)
+        self.makes_many_calls || self.addresses().is_ok_and(|addresses| addresses.len() > 1)
     }
 
     /// The address of the node in use.
@@ -268,9 +289,17 @@ impl ClientFlags {
             let response = send(self.connect().await?);
             return self.with_timeout(limit, in_doubt, response).await;
         }
-        let (dialer, mut failover) = (self.dialer()?, self.failover()?);
+        let mut failover = self.failover()?;
         loop {
-            let channel = self.choose_node(&mut failover, &dialer, in_doubt).await?;
+            let kept = self.kept_channel.lock().clone();
+            let channel = match kept {
+                Some(channel) => channel,
+                None => {
+                    self.choose_node(&mut failover, &self.dialer()?, in_doubt)
+                        .await?
+                }
+            };
+            *self.kept_channel.lock() = self.makes_many_calls.then(|| channel.clone());
             let status = match tokio::time::timeout(limit, send(channel)).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(status)) => status,
@@ -280,6 +309,7 @@ impl ClientFlags {
                 let in_doubt = if failover.is_in_doubt { in_doubt } else { "" };
                 return Err(self.node_error(&(describe_status(&status) + in_doubt)));
             }
+            *self.kept_channel.lock() = None;
             if !failover.retry_after(&status, policy.is_repeatable).await {
                 return Err(failover.to_error(in_doubt));
             }

@@ -26,6 +26,8 @@ pub struct CommandOutput {
     pub note: Option<String>,
     /// False if nothing matched or a check failed, which makes the exit code 1.
     pub matched: bool,
+    /// Whether a comparison found differences, which makes the exit code 3.
+    pub has_differences: bool,
 }
 
 impl CommandOutput {
@@ -35,6 +37,7 @@ impl CommandOutput {
             text,
             note: None,
             matched: true,
+            has_differences: false,
         }
     }
 

@@ -12,6 +12,8 @@ use crate::output::STDOUT;
 pub const EXIT_FAILURE: u8 = 1;
 /// The exit code if the command line or the configuration is wrong.
 pub const EXIT_USAGE: u8 = 2;
+/// The exit code if a comparison found differences.
+const EXIT_DIFFERENCES: u8 = 3;
 
 /// Prints a command's outcome, and returns its exit code.
 pub fn print_result(outcome: Result<CommandOutput, CommandError>) -> ExitCode {
@@ -26,7 +28,11 @@ pub fn print_result(outcome: Result<CommandOutput, CommandError>) -> ExitCode {
             return ExitCode::from(code);
         }
     };
-    let mut code = if answer.matched { 0 } else { EXIT_FAILURE };
+    let mut code = match (answer.matched, answer.has_differences) {
+        (false, _) => EXIT_FAILURE,
+        (true, true) => EXIT_DIFFERENCES,
+        (true, false) => 0,
+    };
     match STDOUT.write(answer.text.as_bytes()) {
         // It is not an error if a reader, such as `head`, closes the pipe early.
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {

@@ -22,7 +22,9 @@ const COMMAND_GROUPS: Groups = &[
     ("Monitoring", &["stats", "audit", "notifications"]),
     (
         "Administration",
-        &["cluster", "access", "backup", "restore", "verify", "bench"],
+        &[
+            "settings", "cluster", "access", "backup", "restore", "verify", "bench",
+        ],
     ),
     ("PostgreSQL", &["relay", "import"]),
     ("Shell integration", &["completions", "man"]),

@@ -50,6 +50,7 @@ NOT_RUN = {
     ("docs/guides/http-push.md", "from pathlib"): "it is a file; test_push.py runs it",
     ("docs/guides/http-push.md", "pip install"): "it needs that file; test_push.py runs it",
     ("docs/operations/high-availability.md", "corndogs run --node-id 1"): "it needs three machines",
+    ("docs/operations/settings-file.md", "name: Corndogs settings"): "test_settings_file.py runs its steps",
     ("docs/operations/dashboard.md", "location /corndogs/"): "it is a part of nginx's configuration",
     ("docs/operations/proxies.md", "upstream corndogs"): "test_relay_proxies.py runs it",
     ("docs/operations/proxies.md", "listen corndogs"): "the same",
@@ -108,6 +109,7 @@ BEFORE = {
 # Values for placeholders; `Reader.fill` has more.
 MEANT = {
     "corndogs.example": "localhost",
+    "staging.example": "localhost",
     "--listen 0.0.0.0:5080": "",
     "10.0.0.7": "127.0.0.1",
     "client.crt": "tls.crt",

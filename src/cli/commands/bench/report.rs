@@ -149,6 +149,7 @@ impl BenchReport {
             text,
             note: self.summary_note(reason.as_deref()),
             matched: reason.is_none(),
+            has_differences: false,
         })
     }
 

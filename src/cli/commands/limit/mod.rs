@@ -60,6 +60,15 @@ verbs! {
 /// period. Tasks without the metadata keys given in --by are not counted.
 #[derive(Debug, Args)]
 pub struct SetLimit {
+    #[command(flatten)]
+    limit: LimitFlags,
+    #[command(flatten)]
+    client: MutationFlags,
+}
+
+/// The definition of a limit.
+#[derive(Debug, Args)]
+pub struct LimitFlags {
     /// Name of the limit.
     name: String,
     /// Queue that the limit applies to. Repeat the option, or separate queues with commas. Replaces the queues of an
@@ -98,46 +107,11 @@ pub struct SetLimit {
     /// --count-from-end=false turns this off.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     count_from_end: Option<bool>,
-    #[command(flatten)]
-    client: MutationFlags,
 }
 
-impl SetLimit {
-    /// Returns a warning if only amounts are given, as when updating a limit, but no limit has that name. Callers that
-    /// may not read limits get no warning.
-    async fn warning_if_new(&self) -> Option<String> {
-        let is_whole = self.queues.is_empty() && self.by.is_empty() && self.unit.is_empty();
-        if !is_whole || self.per != 0 {
-            return None;
-        }
-        let known = fetch_limits(&self.client.client, String::new(), 0)
-            .await
-            .ok()?;
-        if known.limits.iter().any(|limit| limit.name == self.name) {
-            return None;
-        }
-        let others = known.limits.iter().take(MAX_LISTED);
-        let others: Vec<String> = others.map(|limit| escape_name(&limit.name)).collect();
-        let others = match others.is_empty() {
-            true => String::new(),
-            false => format!(" in addition to {}", others.join(", ")),
-        };
-        Some(format!(
-            "created a new limit{others}; it applies to all queues, and `corndogs limit delete {}` removes it",
-            shell_quote(&self.name)
-        ))
-    }
-
-    async fn run(self) -> Result<CommandOutput, CommandError> {
-        name_hints::warn_if_invisible(
-            [&self.name, &self.unit]
-                .into_iter()
-                .chain(&self.queues)
-                .chain(&self.by),
-        );
-        warnings::warn_about_key_path(&self.by);
-        let warning = self.warning_if_new().await;
-        let limit = Limit {
+impl LimitFlags {
+    pub fn into_limit(self) -> Result<Limit, CommandError> {
+        Ok(Limit {
             name: self.name,
             queues: self.queues,
             by: self.by,
@@ -148,7 +122,47 @@ impl SetLimit {
             smooth: self.smooth,
             count_from_end: self.count_from_end,
             tiers: collect_units("--tier", self.tiers)?,
+        })
+    }
+}
+
+impl SetLimit {
+    /// Returns a warning if only amounts are given, as when updating a limit, but no limit has that name. Callers that
+    /// may not read limits get no warning.
+    async fn warning_if_new(&self) -> Option<String> {
+        let new = &self.limit;
+        let is_whole = new.queues.is_empty() && new.by.is_empty() && new.unit.is_empty();
+        if !is_whole || new.per != 0 {
+            return None;
+        }
+        let known = fetch_limits(&self.client.client, String::new(), 0)
+            .await
+            .ok()?;
+        if known.limits.iter().any(|limit| limit.name == new.name) {
+            return None;
+        }
+        let others = known.limits.iter().take(MAX_LISTED);
+        let others: Vec<String> = others.map(|limit| escape_name(&limit.name)).collect();
+        let others = match others.is_empty() {
+            true => String::new(),
+            false => format!(" in addition to {}", others.join(", ")),
         };
+        Some(format!(
+            "created a new limit{others}; it applies to all queues, and `corndogs limit delete {}` removes it",
+            shell_quote(&new.name)
+        ))
+    }
+
+    async fn run(self) -> Result<CommandOutput, CommandError> {
+        name_hints::warn_if_invisible(
+            [&self.limit.name, &self.limit.unit]
+                .into_iter()
+                .chain(&self.limit.queues)
+                .chain(&self.limit.by),
+        );
+        warnings::warn_about_key_path(&self.limit.by);
+        let warning = self.warning_if_new().await;
+        let limit = self.limit.into_limit()?;
         let previous = match limit.queues.is_empty() {
             true => None,
             // A caller that may not read limits gets no warning about removed queues.

@@ -13,7 +13,7 @@ use crate::proto::v1alpha1::{RateLimit, RetryBackoff, SetQueueRequest};
 
 /// The basis of a queue's first backoff. It spells out the server's defaults, so that a command that is repeated with its
 /// idempotency key sends the same request.
-const NEW_BACKOFF: RetryBackoff = RetryBackoff {
+pub const NEW_BACKOFF: RetryBackoff = RetryBackoff {
     initial: 0,
     cap: 365 * 86_400,
     factor_percent: 200,
@@ -129,9 +129,8 @@ impl SettingFlags {
             group_by: self.group_by,
             max_in_flight_per_group: self.max_in_flight_per_group,
             max_claims_per_s: self
-                .rate_limit
-                .map(rate_limit::claims_per_second)
-                .or(self.max_claims_per_s),
+                .max_claims_per_s
+                .or(self.rate_limit.map(rate_limit::claims_per_second)),
             max_waiting: self.max_waiting,
             max_waiting_per_group: self.max_waiting_per_group,
             default_timeout: self.default_timeout,

@@ -11,6 +11,10 @@ mod rate_limit;
 mod retention;
 mod settings;
 
+pub use self::display::setting_key;
+pub use self::flags::{NEW_BACKOFF, SettingFlags};
+pub use self::rate_limit::claims_per_second;
+
 verbs! {
     /// List, configure, pause and purge queues
     ///

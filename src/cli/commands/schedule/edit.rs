@@ -33,7 +33,7 @@ enum MissedTicksArg {
 /// The definition of a schedule.
 #[derive(Debug, Args)]
 #[command(mut_args(hide_single_task_option))]
-struct ScheduleFlags {
+pub struct ScheduleFlags {
     /// The schedule's name.
     name: String,
     /// The cron expression: minute, hour, day of month, month and day of week, such as '0 3 * * *' for 3:00 each day.
@@ -78,7 +78,7 @@ fn hide_default(arg: Arg) -> Arg {
 }
 
 impl ScheduleFlags {
-    fn into_request(self) -> Result<PutScheduleRequest, CommandError> {
+    pub fn into_request(self) -> Result<PutScheduleRequest, CommandError> {
         let missed = match self.missed {
             MissedTicksArg::Last => MissedTicks::Last,
             MissedTicksArg::All => MissedTicks::All,

@@ -8,7 +8,9 @@ use clap::Args;
 use corndogs_console::CommandError;
 
 use self::display::{format_schedule, format_schedule_list};
-use self::lookup::{fail_if_unknown, fetch_all_schedules, show_schedule};
+pub use self::edit::ScheduleFlags;
+use self::lookup::{fail_if_unknown, show_schedule};
+pub use self::lookup::{fetch_all_schedules, fetch_schedule};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, ScheduleService};
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::text_format::format_task;

@@ -3,6 +3,6 @@
 pub(crate) mod counts;
 pub(super) mod groups;
 pub mod limit_changes;
-pub(super) mod limit_usage;
+pub mod limit_usage;
 pub(super) mod schedules;
-pub(super) mod settings;
+pub mod settings;

@@ -238,7 +238,7 @@ pub fn settings_from_outcome(
 }
 
 /// A queue's current settings, including its rate limit.
-pub(crate) fn current_settings(view: &dyn View, queue: &str) -> api::QueueSettings {
+pub fn current_settings(view: &dyn View, queue: &str) -> api::QueueSettings {
     let defaults = durable::QueueSettings::default();
     let control = view.controls().get(queue);
     let kept = control.map_or(&defaults, |control| &control.settings);

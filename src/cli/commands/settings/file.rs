@@ -1,0 +1,310 @@
+//! Reads and parses a settings file, and reports mistakes with their lines.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io::{self, Read};
+use std::path::Path;
+
+use clap::{Args, FromArgMatches};
+use corndogs_console::CommandError;
+use corndogs_console::escape::{escape_control, escape_name};
+use toml::de::DeTable;
+
+use super::flag_table::{FlagTable, KeyOffsets, Problem, fold};
+use super::objects::{Id, Kind};
+use crate::cli::commands::limit::LimitFlags;
+use crate::cli::commands::queue::SettingFlags;
+use crate::cli::commands::schedule::ScheduleFlags;
+use crate::config::toml_text;
+use crate::proto::v1alpha1::{Limit, Schedule, SetQueueRequest};
+use crate::reload::normalize_text;
+
+pub const MAX_FILE_BYTES: usize = 32 << 20;
+/// As many as a cluster can have: 10,000 queues with settings, 1,000 limits and 10,000 schedules.
+const MAX_OBJECTS: usize = 21_000;
+const MAX_REPORTED_PROBLEMS: usize = 20;
+/// Longer lines of an error message are truncated, because they quote the file.
+const MAX_MESSAGE_CHARS: usize = 500;
+
+#[derive(Args)]
+struct QueueTable {
+    name: String,
+    #[command(flatten)]
+    settings: SettingFlags,
+}
+
+impl QueueTable {
+    fn into_request(self) -> Result<SetQueueRequest, CommandError> {
+        Ok(SetQueueRequest {
+            rate_limit: self.settings.rate_limit,
+            ..self.settings.into_request(self.name, None)?
+        })
+    }
+}
+
+/// The additional keys preserve the retry defaults with which client libraries create schedules.
+#[derive(Args)]
+struct ScheduleTable {
+    #[command(flatten)]
+    schedule: ScheduleFlags,
+    #[arg(long)]
+    queue_max_attempts: bool,
+    #[arg(long)]
+    queue_retry_backoff: bool,
+}
+
+impl ScheduleTable {
+    fn into_schedule(self) -> Result<Schedule, CommandError> {
+        let request = self.schedule.into_request()?;
+        let mut task = request.task.unwrap_or_default();
+        if self.queue_max_attempts {
+            task.queue_max_attempts = Some(true);
+        }
+        if self.queue_retry_backoff {
+            task.queue_retry_backoff = Some(true);
+        }
+        Ok(Schedule {
+            name: request.name,
+            cron: request.cron,
+            time_zone: request.time_zone,
+            paused: request.paused,
+            missed: request.missed,
+            task: Some(task),
+            ..Schedule::default()
+        })
+    }
+}
+
+#[derive(Default)]
+pub struct SettingsFile {
+    name: String,
+    text: String,
+    /// The offsets of each object's header and keys.
+    offsets: BTreeMap<Id, (usize, KeyOffsets)>,
+    pub queues: Vec<SetQueueRequest>,
+    pub limits: Vec<Limit>,
+    pub schedules: Vec<Schedule>,
+}
+
+impl SettingsFile {
+    pub fn read(path: &Path) -> Result<Self, CommandError> {
+        let (name, input): (_, io::Result<Box<dyn Read>>) = match path.as_os_str() == "-" {
+            true => ("stdin".to_owned(), Ok(Box::new(io::stdin()))),
+            false => (
+                escape_control(&path.to_string_lossy()),
+                std::fs::File::open(path).map(|file| Box::new(file) as _),
+            ),
+        };
+        let mut bytes = Vec::new();
+        let read = input.and_then(|input| {
+            input
+                .take(MAX_FILE_BYTES as u64 + 1)
+                .read_to_end(&mut bytes)
+        });
+        read.map_err(|error| CommandError::Usage(format!("cannot read {name}: {error}")))?;
+        Self::parse(&name, bytes)
+    }
+
+    pub fn parse(name: &str, bytes: Vec<u8>) -> Result<Self, CommandError> {
+        let invalid = |why: String| {
+            CommandError::Usage(format!("{name} is invalid; nothing was done\n{why}"))
+        };
+        let text = decode(bytes).map_err(invalid)?;
+        let sections = DeTable::parse(&text).map_err(|_| invalid(describe_syntax_error(&text)))?;
+        let sections = sections.into_inner();
+        let tables = sections
+            .values()
+            .filter_map(|section| section.get_ref().as_table());
+        if tables.map(DeTable::len).sum::<usize>() > MAX_OBJECTS {
+            return Err(invalid(format!(
+                "it has more than {MAX_OBJECTS} queues, limits and schedules, which is the most that a cluster can have"
+            )));
+        }
+        let (mut file, mut problems) = (Self::default(), Vec::new());
+        for (key, section) in &sections {
+            let (key, at) = (key.get_ref(), key.span().start);
+            match (
+                fold(key).trim_end_matches('s'),
+                section.get_ref().as_table(),
+            ) {
+                ("queue", Some(tables)) => {
+                    let queues = file.parse_section(
+                        Kind::Queue,
+                        tables,
+                        QueueTable::into_request,
+                        &mut problems,
+                    );
+                    file.queues.extend(queues);
+                }
+                ("limit", Some(tables)) => {
+                    let limits = file.parse_section(
+                        Kind::Limit,
+                        tables,
+                        LimitFlags::into_limit,
+                        &mut problems,
+                    );
+                    file.limits.extend(limits);
+                }
+                ("schedule", Some(tables)) => {
+                    let schedules = file.parse_section(
+                        Kind::Schedule,
+                        tables,
+                        ScheduleTable::into_schedule,
+                        &mut problems,
+                    );
+                    file.schedules.extend(schedules);
+                }
+                _ => problems.push((
+                    at,
+                    format!(
+                        "{}: expected a table [queue.NAME], [limit.NAME] or [schedule.NAME]",
+                        escape_name(key)
+                    ),
+                )),
+            }
+        }
+        drop(sections);
+        (file.name, file.text) = (name.to_owned(), text);
+        file.reject(problems)?;
+        Ok(file)
+    }
+
+    fn parse_section<F: Args + FromArgMatches, T>(
+        &mut self,
+        kind: Kind,
+        tables: &DeTable,
+        convert: fn(F) -> Result<T, CommandError>,
+        problems: &mut Vec<Problem>,
+    ) -> Vec<T> {
+        let mut parser = FlagTable::new::<F>(kind.name());
+        let mut objects = Vec::new();
+        for (name, table) in tables {
+            let (id, at) = (kind.id(name.get_ref()), name.span().start);
+            let parsed = match table.get_ref().as_table() {
+                _ if self.offsets.contains_key(&id) => {
+                    Err((at, "is declared twice; remove one".to_owned()))
+                }
+                Some(table) => parser.parse((&id.name, at), table),
+                None => Err((
+                    at,
+                    format!(
+                        "must be a table; name the {0} in the header, as in [{0}.NAME]",
+                        kind.name()
+                    ),
+                )),
+            };
+            let (flags, offsets) = match parsed {
+                Ok(parsed) => parsed,
+                Err((at, why)) => {
+                    problems.push((at, format!("{id} {why}")));
+                    continue;
+                }
+            };
+            self.offsets.insert(id.clone(), (at, offsets));
+            match convert(flags) {
+                Ok(object) => objects.push(object),
+                Err(CommandError::Usage(why) | CommandError::Failed(why)) => {
+                    problems
+                        .push(self.problem(&id, &why.replace("--", "").replace("\nhint:", ";")));
+                }
+            }
+        }
+        objects
+    }
+
+    pub fn ids(&self) -> impl Iterator<Item = &Id> {
+        self.offsets.keys()
+    }
+
+    pub fn names(&self, id: &Id) -> bool {
+        self.offsets.contains_key(id)
+    }
+
+    pub fn has_key(&self, id: &Id, key: &str) -> bool {
+        self.offsets
+            .get(id)
+            .is_some_and(|(_, keys)| keys.contains_key(key))
+    }
+
+    /// Locates a rejection, which starts with a key or with a field of the protocol, as in `task.queue: too long`.
+    pub fn problem(&self, id: &Id, rejection: &str) -> Problem {
+        let Some((header_at, keys)) = self.offsets.get(id) else {
+            return (usize::MAX, format!("{id} {rejection}"));
+        };
+        let (field, why) = rejection.split_once(": ").unwrap_or(("", rejection));
+        let (name, entry) = field.split_at(field.find('[').unwrap_or(field.len()));
+        let name = fold(&name.replace("amounts", "for").replace("backoff.", ""));
+        let named = keys.iter().filter(|(key, _)| name.contains(&fold(key)));
+        match named.max_by_key(|(key, _)| key.len()) {
+            Some((key, at)) => (*at, format!("{id} {key}{entry}: {why}")),
+            None => (*header_at, format!("{id} {rejection}")),
+        }
+    }
+
+    /// Fails if there are problems.
+    pub fn reject(&self, mut problems: Vec<Problem>) -> Result<(), CommandError> {
+        if problems.is_empty() {
+            return Ok(());
+        }
+        problems.sort();
+        let mut message = format!("{} is invalid; nothing was done", self.name);
+        for (at, why) in problems.iter().take(MAX_REPORTED_PROBLEMS) {
+            let line = self.text.as_bytes().get(..*at).map(line_after);
+            let line = line
+                .map(|line| format!("line {line}: "))
+                .unwrap_or_default();
+            _ = write!(message, "\n{line}{why:.MAX_MESSAGE_CHARS$}");
+        }
+        if problems.len() > MAX_REPORTED_PROBLEMS {
+            _ = write!(
+                message,
+                "\nand {} more",
+                problems.len() - MAX_REPORTED_PROBLEMS
+            );
+        }
+        Err(CommandError::Usage(message))
+    }
+}
+
+fn line_after(before: &[u8]) -> usize {
+    before.split(|byte| *byte == b'\n').count()
+}
+
+/// Line endings are normalized, so that a multi-line payload doesn't depend on the checkout.
+fn decode(bytes: Vec<u8>) -> Result<String, String> {
+    if bytes.len() > MAX_FILE_BYTES {
+        let limit = MAX_FILE_BYTES >> 20;
+        return Err(format!(
+            "it is larger than {limit} MiB; split it into several files"
+        ));
+    }
+    let bytes = normalize_text(bytes);
+    let invalid_at = match (
+        str::from_utf8(&bytes),
+        bytes.iter().position(|byte| *byte == 0),
+    ) {
+        (Ok(text), None) => return Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n")),
+        (_, Some(at)) => at,
+        (Err(error), _) => error.valid_up_to(),
+    };
+    let line = line_after(&bytes[..invalid_at]);
+    Err(format!(
+        "line {line}: the encoding is neither UTF-8, nor UTF-16 with a byte order mark; save the file as UTF-8"
+    ))
+}
+
+fn describe_syntax_error(text: &str) -> String {
+    let error = toml_text::parse::<toml::Table>(text)
+        .err()
+        .unwrap_or_default();
+    let mut message = String::new();
+    for line in error.lines() {
+        _ = writeln!(
+            message,
+            "{}",
+            escape_control(&format!("{line:.MAX_MESSAGE_CHARS$}"))
+        );
+    }
+    message
+        + "hint: the file is TOML, where text and durations need quotes, as in retention = \"7d\""
+}

@@ -1,0 +1,208 @@
+//! The queues, limits and schedules of a cluster.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Write};
+
+use corndogs_console::CommandError;
+use corndogs_console::escape::{escape_control, escape_name};
+use serde::Serialize;
+use tonic::{Code, Request, Response};
+
+use super::keys::{Keys, quote_key};
+use super::permissions::Permissions;
+use crate::cli::commands::limit::{fetch_limits, fetch_queues};
+use crate::cli::commands::schedule::fetch_all_schedules;
+use crate::cli::connection::client::{ClientFlags, ScheduleService};
+use crate::proto::v1alpha1::{
+    CheckScheduleRequest, Limit, PutScheduleRequest, QueueSettings, RateLimit, Schedule,
+};
+
+/// How many reads are in flight concurrently.
+pub const CONCURRENT_READS: usize = 16;
+/// The metadata key in which the client libraries name the application that declares a schedule.
+const APP_KEY: &str = "app";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    Queue,
+    Limit,
+    Schedule,
+}
+
+impl Kind {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Queue => "queue",
+            Self::Limit => "limit",
+            Self::Schedule => "schedule",
+        }
+    }
+
+    pub fn id(self, name: &str) -> Id {
+        let name = name.to_owned();
+        Id { kind: self, name }
+    }
+}
+
+/// Identifies an object. It is displayed like the header of its table.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Id {
+    pub kind: Kind,
+    pub name: String,
+}
+
+impl fmt::Display for Id {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = escape_name(&quote_key(&self.name));
+        write!(f, "[{}.{name}]", self.kind.name())
+    }
+}
+
+#[derive(Default)]
+pub struct Settings {
+    pub queues: BTreeMap<String, QueueSettings>,
+    pub limits: BTreeMap<String, Limit>,
+    pub schedules: BTreeMap<String, Schedule>,
+    /// The server's default state, which is left out of the schedules.
+    pub default_state: String,
+}
+
+impl Settings {
+    /// Takes the queues' rate limits from `limits`, because earlier servers don't report them with the queues.
+    pub fn new(queues: impl IntoIterator<Item = QueueSettings>, limits: Vec<Limit>) -> Self {
+        let mut settings = Self::default();
+        for queue in queues {
+            settings.queues.insert(queue.queue.clone(), queue);
+        }
+        for limit in limits {
+            if let Some(name) = rate_limited_queue(&limit) {
+                let (amount, per) = (limit.amount(), limit.per);
+                let mut queue = settings.queue(name);
+                queue.rate_limit = Some(RateLimit { amount, per });
+                settings.queues.insert(name.to_owned(), queue);
+            }
+            settings.limits.insert(limit.name.clone(), limit);
+        }
+        settings
+    }
+
+    /// Fetches all objects that the caller may read.
+    pub async fn fetch(client: &ClientFlags, caller: &Permissions) -> Result<Self, CommandError> {
+        let queues = fetch_queues(client, |_| true).await?;
+        let limits = fetch_limits(client, String::new(), 0).await?.limits;
+        let mut settings = Self::new(queues, limits);
+        if !caller.reads_everything() {
+            return Ok(settings);
+        }
+        let probe = PutScheduleRequest {
+            name: "probe".to_owned(),
+            cron: "@daily".to_owned(),
+            ..PutScheduleRequest::default()
+        };
+        let defaults = check_schedule(client, probe).await?.unwrap_or_default();
+        settings.default_state = defaults.task.unwrap_or_default().current_state;
+        for schedule in fetch_all_schedules(client).await?.schedules {
+            settings.add_schedule(schedule);
+        }
+        Ok(settings)
+    }
+
+    pub fn add_schedule(&mut self, mut schedule: Schedule) {
+        let task = schedule.task.get_or_insert_default();
+        if task.current_state == self.default_state {
+            task.current_state.clear();
+        }
+        self.schedules.insert(schedule.name.clone(), schedule);
+    }
+
+    /// A queue's settings. Every queue has some, if only the defaults.
+    pub fn queue(&self, name: &str) -> QueueSettings {
+        let defaults = || QueueSettings {
+            queue: name.to_owned(),
+            ..QueueSettings::default()
+        };
+        self.queues.get(name).cloned().unwrap_or_else(defaults)
+    }
+
+    /// An object's keys; `None` if it doesn't exist, or is a queue with only defaults.
+    pub fn keys(&self, Id { kind, name }: &Id) -> Option<Keys> {
+        match kind {
+            Kind::Queue => Some(Keys::of_queue(self.queues.get(name)?)).filter(|k| !k.0.is_empty()),
+            Kind::Limit => self.limits.get(name).map(Keys::of_limit),
+            Kind::Schedule => self.schedules.get(name).map(Keys::of_schedule),
+        }
+    }
+
+    /// The queues on which a caller needs a role for an object. An empty list means all queues.
+    pub fn scope(&self, Id { kind, name }: &Id) -> Vec<String> {
+        match (kind, self.limits.get(name)) {
+            (Kind::Queue, _) => vec![name.clone()],
+            (Kind::Limit, Some(limit)) => limit.queues.clone(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// The objects that a file can own: all except applications' schedules, and those of queues' rate limits that
+    /// `includes_rate_limit` rejects.
+    pub fn ids(&self, includes_rate_limit: fn(&Limit) -> bool) -> impl Iterator<Item = Id> {
+        let limits = self.limits.values();
+        let limits =
+            limits.filter(move |l| rate_limited_queue(l).is_none() || includes_rate_limit(l));
+        let schedules = self.schedules.values().filter(|s| owner(s).is_none());
+        (self.queues.keys().map(|name| Kind::Queue.id(name)))
+            .chain(limits.map(|limit| Kind::Limit.id(&limit.name)))
+            .chain(schedules.map(|schedule| Kind::Schedule.id(&schedule.name)))
+    }
+
+    pub fn to_toml(&self) -> String {
+        let mut text =
+            "# Queues, limits and schedules, for `corndogs settings apply`.\n".to_owned();
+        // The key `rate-limit` cannot express these options.
+        for id in self.ids(|limit| limit.smooth() || limit.count_from_end()) {
+            let Some(keys) = self.keys(&id) else { continue };
+            _ = writeln!(text, "\n[{}.{}]", id.kind.name(), quote_key(&id.name));
+            for (key, value) in keys.0 {
+                _ = writeln!(text, "{key} = {value}");
+            }
+        }
+        text
+    }
+}
+
+/// The queue whose `rate-limit` this limit enforces.
+fn rate_limited_queue(limit: &Limit) -> Option<&str> {
+    let queue = limit.name.strip_suffix("-rate-limit")?;
+    let is_whole = limit.queues == [queue] && limit.by.is_empty() && limit.unit.is_empty();
+    (is_whole && limit.per > 0 && limit.amount() > 0).then_some(queue)
+}
+
+/// The application that declares a schedule in its code.
+pub fn owner(schedule: &Schedule) -> Option<&str> {
+    let app = schedule.task.as_ref()?.metadata.get(APP_KEY)?;
+    let rest = schedule.name.strip_prefix(app)?;
+    rest.starts_with('.').then_some(app)
+}
+
+/// Returns the schedule as the server would save it, or the reason why it would not.
+pub async fn check_schedule(
+    client: &ClientFlags,
+    schedule: PutScheduleRequest,
+) -> Result<Result<Schedule, String>, CommandError> {
+    let check = async |service: &mut ScheduleService, request: Request<CheckScheduleRequest>| {
+        Ok(Response::new(match service.check_schedule(request).await {
+            Ok(response) => Ok(response.into_inner().schedule.unwrap_or_default()),
+            Err(status) => Err(match status.code() {
+                Code::InvalidArgument | Code::FailedPrecondition => {
+                    escape_control(status.message())
+                }
+                Code::Unimplemented => {
+                    "the server cannot validate schedules; upgrade it".to_owned()
+                }
+                _ => return Err(status),
+            }),
+        }))
+    };
+    let schedule = Some(schedule);
+    client.read(CheckScheduleRequest { schedule }, check).await
+}

@@ -1,0 +1,364 @@
+//! Validates a settings file, compares it with the cluster, and orders the writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use corndogs_console::CommandError;
+use corndogs_console::escape::escape_name;
+use futures::{StreamExt, TryStreamExt, stream};
+use serde::Serialize;
+use toml::Value;
+
+use super::file::SettingsFile;
+use super::keys::Keys;
+use super::objects::{CONCURRENT_READS, Id, Kind, Settings, check_schedule, owner};
+use super::permissions::{OPERATE, Permissions, READ};
+use super::replica::Replica;
+use super::writes::{Write, to_request};
+use crate::cli::connection::client::{ClientFlags, ClusterService};
+use crate::proto::cluster::StatusRequest;
+use crate::proto::v1alpha1::{Schedule, SetQueueRequest};
+use crate::queue::schedule::MAX_SCHEDULES;
+use crate::version;
+
+#[derive(Clone, Copy, PartialEq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Action {
+    Create,
+    Update,
+    Remove,
+}
+
+/// A key whose value differs. `None` is the default.
+#[derive(Serialize)]
+pub struct KeyChange {
+    pub key: String,
+    pub old: Option<Value>,
+    pub new: Option<Value>,
+}
+
+#[derive(Serialize)]
+pub struct Change {
+    #[serde(flatten)]
+    pub id: Id,
+    pub action: Action,
+    pub keys: Vec<KeyChange>,
+    /// Sentences about the current tasks.
+    pub effects: Vec<String>,
+    /// Whether tasks or their payloads would be deleted immediately.
+    pub deletes_tasks: bool,
+}
+
+#[derive(Default, Serialize)]
+pub struct Plan {
+    pub changes: Vec<Change>,
+    /// The objects that the file doesn't name, and that are kept.
+    pub unnamed: Vec<Id>,
+    /// The file's queues and schedules that are paused, although it doesn't say so.
+    pub paused: Vec<Id>,
+    #[serde(skip)]
+    pub current: Settings,
+    #[serde(skip)]
+    pub wanted: Settings,
+    #[serde(skip)]
+    pub writes: Vec<(Id, Write)>,
+}
+
+impl Plan {
+    pub async fn new(
+        client: &ClientFlags,
+        caller: &Permissions,
+        file: &SettingsFile,
+        prune: bool,
+    ) -> Result<Self, CommandError> {
+        let wanted = declared_settings(file)?;
+        for id in file.ids() {
+            caller.require(READ, &id.to_string(), &wanted.scope(id))?;
+        }
+        let status = client.read(StatusRequest {}, ClusterService::status);
+        let cluster_version = status.await?.cluster_version.min(version::NEWEST);
+        let mut plan = Self {
+            current: Settings::fetch(client, caller).await?,
+            wanted,
+            ..Self::default()
+        };
+        plan.add_schedules(client, file).await?;
+        plan.compare(file, prune);
+        plan.order_writes(file, cluster_version)?;
+        Ok(plan)
+    }
+
+    pub fn count(&self, action: Action) -> usize {
+        let changes = self.changes.iter();
+        changes.filter(|change| change.action == action).count()
+    }
+
+    /// Fails unless the caller may make all changes.
+    pub fn authorize(&self, caller: &Permissions) -> Result<(), CommandError> {
+        for Change { id, .. } in &self.changes {
+            for settings in [&self.current, &self.wanted] {
+                if settings.keys(id).is_some() {
+                    caller.require(OPERATE, &id.to_string(), &settings.scope(id))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the file's schedules to the wanted settings, as the server would save them.
+    async fn add_schedules(
+        &mut self,
+        client: &ClientFlags,
+        file: &SettingsFile,
+    ) -> Result<(), CommandError> {
+        let current = &self.current.schedules;
+        let check = async |declared: &Schedule| {
+            let old = current.get(&declared.name);
+            if let Some(app) = old.and_then(owner).or(owner(declared)) {
+                let app = escape_name(app);
+                return Ok(Err(format!(
+                    "belongs to the application {app}; change it in that code, or use another name"
+                )));
+            }
+            match old.filter(|old| Keys::of_schedule(old) == Keys::of_schedule(declared)) {
+                Some(unchanged) => Ok(Ok(unchanged.clone())),
+                None => check_schedule(client, to_request(declared.clone())).await,
+            }
+        };
+        let checks = stream::iter(&file.schedules).map(|declared| check(declared));
+        let checked: Vec<_> = checks.buffered(CONCURRENT_READS).try_collect().await?;
+        self.wanted
+            .default_state
+            .clone_from(&self.current.default_state);
+        let mut problems = Vec::new();
+        for (declared, checked) in file.schedules.iter().zip(checked) {
+            match checked {
+                Ok(schedule) => self.wanted.add_schedule(schedule),
+                Err(why) => problems.push(file.problem(&Kind::Schedule.id(&declared.name), &why)),
+            }
+        }
+        file.reject(problems)
+    }
+
+    fn compare(&mut self, file: &SettingsFile, prune: bool) {
+        for (name, limit) in &mut self.wanted.limits {
+            if let Some(old) = self.current.limits.get(name)
+                && !file.has_key(&Kind::Limit.id(name), "for")
+                && old.by == limit.by
+            {
+                limit.amounts.clone_from(&old.amounts);
+            }
+        }
+        let unnamed = self.current.ids(|_| false).filter(|id| !file.names(id));
+        for id in file.ids().cloned().chain(unnamed) {
+            let (old, new) = (self.current.keys(&id), self.wanted.keys(&id));
+            let action = match (&old, file.names(&id)) {
+                (_, false) => Action::Remove,
+                (None, true) => Action::Create,
+                (Some(_), true) => Action::Update,
+            };
+            let is_new = old.is_none() && new.is_some();
+            let is_gone = old.is_some() && new.is_none();
+            let mut keys = differences(old, new);
+            if action != Action::Remove {
+                let count = keys.len();
+                keys.retain(|change| change.key != "paused" || change.new.is_some());
+                if keys.len() < count
+                    || (id.kind == Kind::Queue && self.current.queue(&id.name).paused)
+                {
+                    self.paused.push(id.clone());
+                }
+            }
+            if keys.is_empty() && !is_new && !is_gone {
+                continue;
+            }
+            match action == Action::Remove && !prune {
+                true => self.unnamed.push(id),
+                false => self.changes.push(Change {
+                    id,
+                    action,
+                    keys,
+                    effects: Vec::new(),
+                    deletes_tasks: false,
+                }),
+            }
+        }
+    }
+
+    /// Finds an order in which the server accepts all writes. A limit is removed after its successor is created, if possible.
+    /// Schedules come last, so that their tasks find the new settings.
+    fn order_writes(
+        &mut self,
+        file: &SettingsFile,
+        cluster_version: u32,
+    ) -> Result<(), CommandError> {
+        let mut changes: Vec<&Change> = self.changes.iter().collect();
+        changes.sort_by_key(|change| match (change.id.kind, change.action) {
+            (Kind::Schedule, Action::Remove) => 2,
+            (Kind::Schedule, _) => 3,
+            (_, Action::Remove) => 1,
+            _ => 0,
+        });
+        let mut pending = Vec::new();
+        for Change { id, .. } in changes {
+            let writes = Write::between(&self.current, &self.wanted, id);
+            pending.extend(writes.into_iter().map(|write| (id.clone(), write)));
+        }
+        let mut replica = replicate(&self.current, cluster_version);
+        while !pending.is_empty() {
+            let (accepted, mut problems) = (self.writes.len(), Vec::new());
+            for (id, write) in std::mem::take(&mut pending) {
+                match replica.apply(&write) {
+                    Ok(()) => self.writes.push((id, write)),
+                    Err(why) => {
+                        problems.push(file.problem(&id, &with_remedy(why)));
+                        pending.push((id, write));
+                    }
+                }
+            }
+            if self.writes.len() == accepted {
+                file.reject(problems)?;
+            }
+        }
+        self.check_outcome(file, &replica.settings(), cluster_version)
+    }
+
+    /// Rejects the changes that the server would ignore, and too many schedules.
+    fn check_outcome(
+        &self,
+        file: &SettingsFile,
+        outcome: &Settings,
+        cluster_version: u32,
+    ) -> Result<(), CommandError> {
+        let too_early = format!(
+            "not supported by cluster version {cluster_version}; finish the upgrade of all nodes"
+        );
+        let (mut problems, mut schedules) = (Vec::new(), self.current.schedules.len() as u64);
+        for Change {
+            id, action, keys, ..
+        } in self.changes.iter().rev()
+        {
+            match (id.kind, action) {
+                (Kind::Schedule, Action::Remove) => schedules -= 1,
+                (Kind::Schedule, Action::Create) if schedules >= MAX_SCHEDULES => {
+                    let why = format!(
+                        "exceeds the cluster's maximum of {MAX_SCHEDULES} schedules; remove others"
+                    );
+                    problems.push(file.problem(id, &why));
+                }
+                (Kind::Schedule, Action::Create) => schedules += 1,
+                (Kind::Schedule, Action::Update) => {}
+                (Kind::Limit, _) if !version::LIMITS.is_in(cluster_version) => {
+                    problems.push(file.problem(id, &too_early))
+                }
+                _ => {
+                    let changed: BTreeSet<&str> = keys.iter().map(|change| &*change.key).collect();
+                    let missed = differences(outcome.keys(id), self.wanted.keys(id));
+                    for KeyChange { key, .. } in missed
+                        .iter()
+                        .filter(|missed| changed.contains(&*missed.key))
+                    {
+                        let why = match &**key {
+                            "queue" | "by" | "unit" | "per" => {
+                                with_remedy(format!("{key}: {IMMUTABLE}; use a different name"))
+                            }
+                            _ => format!("{}: {too_early}", escape_name(key)),
+                        };
+                        problems.push(file.problem(id, &why));
+                    }
+                }
+            }
+        }
+        file.reject(problems)
+    }
+}
+
+/// The server uses the same words.
+const IMMUTABLE: &str = "cannot be changed for the existing limit";
+
+fn with_remedy(rejection: String) -> String {
+    match rejection.contains(IMMUTABLE) {
+        true => rejection + ", and remove the old one with --prune",
+        false => {
+            rejection
+                + "; this depends on the cluster's other limits and queues, so remove those with --prune, or change them first"
+        }
+    }
+}
+
+/// The file's queues and limits, as an empty cluster would save them.
+fn declared_settings(file: &SettingsFile) -> Result<Settings, CommandError> {
+    let (mut replica, mut problems) = (Replica::new(version::NEWEST), Vec::new());
+    let queues = file.queues.iter().map(|queue| {
+        (
+            Kind::Queue.id(&queue.queue),
+            Write::Queue(Box::new(queue.clone())),
+        )
+    });
+    let limits = file.limits.iter().map(|limit| {
+        (
+            Kind::Limit.id(&limit.name),
+            Write::limit(limit.clone(), false),
+        )
+    });
+    for (id, write) in queues.chain(limits) {
+        problems.extend(
+            replica
+                .apply(&write)
+                .err()
+                .map(|why| file.problem(&id, &why)),
+        );
+    }
+    file.reject(problems)?;
+    let settings = replica.settings();
+    let contradicted = file.queues.iter().filter(|queue| {
+        let saved = settings.queue(&queue.queue).rate_limit.unwrap_or_default();
+        queue
+            .rate_limit
+            .is_some_and(|rate| rate.amount != saved.amount)
+    });
+    let why = "rate-limit: differs from the amount of the limit QUEUE-rate-limit, which enforces it; make them equal";
+    let problems = contradicted.map(|queue| file.problem(&Kind::Queue.id(&queue.queue), why));
+    file.reject(problems.collect())?;
+    Ok(settings)
+}
+
+/// Copies a cluster's queues and limits. They can contradict each other if they changed while they were read, in which case
+/// the server has the last word.
+fn replicate(settings: &Settings, cluster_version: u32) -> Replica {
+    let (mut replica, empty) = (Replica::new(cluster_version), Settings::default());
+    for id in settings
+        .ids(|_| true)
+        .filter(|id| id.kind != Kind::Schedule)
+    {
+        for write in Write::between(&empty, settings, &id) {
+            _ = replica.apply(&write);
+        }
+    }
+    // A paused queue counts towards the maximum of queues with settings.
+    for queue in settings.queues.values().filter(|queue| queue.paused) {
+        _ = replica.apply(&Write::Queue(Box::new(SetQueueRequest {
+            queue: queue.queue.clone(),
+            paused: Some(true),
+            ..SetQueueRequest::default()
+        })));
+    }
+    replica
+}
+
+fn differences(old: Option<Keys>, new: Option<Keys>) -> Vec<KeyChange> {
+    let mut old: BTreeMap<String, Value> = old.unwrap_or_default().0.into_iter().collect();
+    let mut changes = Vec::new();
+    for (key, new) in new.unwrap_or_default().0 {
+        let (old, new) = (old.remove(&key), Some(new));
+        if old != new {
+            changes.push(KeyChange { key, old, new });
+        }
+    }
+    let removed = old.into_iter().map(|(key, old)| KeyChange {
+        key,
+        old: Some(old),
+        new: None,
+    });
+    changes.extend(removed);
+    changes
+}

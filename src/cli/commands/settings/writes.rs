@@ -1,0 +1,193 @@
+//! The calls that change an object from one state to another. None of them ends a pause.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use corndogs_console::CommandError;
+use corndogs_protocol::queue_settings::SCALARS;
+
+use super::keys::time_zone;
+use super::objects::{Id, Kind, Settings};
+use crate::cli::commands::schedule::fetch_schedule;
+use crate::cli::connection::client::{MutationFlags, ScheduleService, TaskService};
+use crate::clock;
+use crate::proto::v1alpha1::{
+    DeleteScheduleRequest, Limit, PutScheduleRequest, QueueSettings, Schedule, SetLimitRequest,
+    SetQueueRequest,
+};
+use crate::store::controls::MAX_WEIGHTS;
+use crate::store::keyed_limits::{MAX_OVERRIDES, MAX_TIERS};
+
+/// A schedule's times are not changed if a tick is due sooner than this.
+const TICK_MARGIN_NS: i64 = 500_000_000;
+const TICK_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_TICK_POLLS: usize = 100;
+
+#[derive(Clone)]
+pub enum Write {
+    Queue(Box<SetQueueRequest>),
+    Limit(Box<SetLimitRequest>),
+    Schedule(Box<Schedule>),
+    DeleteSchedule(String),
+}
+
+impl Write {
+    pub fn limit(limit: Limit, remove: bool) -> Self {
+        let limit = Some(limit);
+        Self::Limit(Box::new(SetLimitRequest { limit, remove }))
+    }
+
+    /// The writes that change an object from `old` to `new`.
+    pub fn between(old: &Settings, new: &Settings, Id { kind, name }: &Id) -> Vec<Self> {
+        match kind {
+            Kind::Queue => change_queue(&old.queue(name), new.queue(name)),
+            Kind::Limit => {
+                let old = old.limits.get(name).cloned().unwrap_or_default();
+                match new.limits.get(name) {
+                    Some(new) => change_limit(&old, new),
+                    None => vec![Self::limit(named_limit(name), true)],
+                }
+            }
+            Kind::Schedule => vec![match new.schedules.get(name) {
+                Some(new) => Self::Schedule(Box::new(new.clone())),
+                None => Self::DeleteSchedule(name.clone()),
+            }],
+        }
+    }
+
+    async fn send(self, client: &MutationFlags) -> Result<(), CommandError> {
+        match self {
+            Self::Queue(set) => client.mutate(*set, TaskService::set_queue).await.map(drop),
+            Self::Limit(set) => client.mutate(*set, TaskService::set_limit).await.map(drop),
+            Self::Schedule(schedule) => put_schedule(client, *schedule).await,
+            Self::DeleteSchedule(name) => {
+                let request = DeleteScheduleRequest { name };
+                let call = client.mutate(request, ScheduleService::delete_schedule);
+                call.await.map(drop)
+            }
+        }
+    }
+}
+
+pub async fn send_all(client: &MutationFlags, writes: &[(Id, Write)]) -> Result<(), CommandError> {
+    for (done, (id, write)) in writes.iter().enumerate() {
+        if let Err(CommandError::Failed(why) | CommandError::Usage(why)) =
+            write.clone().send(client).await
+        {
+            return Err(CommandError::Failed(format!(
+                "{id}: {why}\nhint: {done} of {} changes were made before this one; run the command again to continue",
+                writes.len()
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Sends only the settings that differ, because a cluster rejects those of later versions.
+fn change_queue(old: &QueueSettings, new: QueueSettings) -> Vec<Write> {
+    let named = SetQueueRequest {
+        queue: new.queue.clone(),
+        ..SetQueueRequest::default()
+    };
+    let mut request = named.clone();
+    for scalar in SCALARS {
+        let value = scalar.response.get(&new);
+        let differs = value != scalar.response.get(old);
+        scalar.request.set(&mut request, differs.then_some(value));
+    }
+    // Each of these two can reset the other.
+    if new.rate_limit != old.rate_limit
+        || (new.rate_limit.is_some() && request.max_claims_per_s.is_some())
+    {
+        request.rate_limit = Some(new.rate_limit.unwrap_or_default());
+        request.max_claims_per_s = Some(new.max_claims_per_s);
+    }
+    if new.default_retry_backoff != old.default_retry_backoff {
+        request.default_retry_backoff = Some(new.default_retry_backoff.unwrap_or_default());
+    }
+    if new.order_by != old.order_by {
+        request.order_by = new.order_by;
+        if request.order_by.is_empty() {
+            request.order_by.push(String::new());
+        }
+    }
+    request.group_by = Some(new.group_by).filter(|key| *key != old.group_by);
+    let weights;
+    (weights, request.weights) = change_entries(&old.weights, &new.weights, 0, MAX_WEIGHTS);
+    let first = (!weights.is_empty()).then_some(SetQueueRequest { weights, ..named });
+    let requests = first.into_iter().chain([request]);
+    requests.map(|one| Write::Queue(Box::new(one))).collect()
+}
+
+fn change_limit(old: &Limit, new: &Limit) -> Vec<Write> {
+    let mut request = Limit {
+        smooth: (new.smooth() != old.smooth()).then_some(new.smooth()),
+        count_from_end: (new.count_from_end() != old.count_from_end())
+            .then_some(new.count_from_end()),
+        ..new.clone()
+    };
+    let mut first = Limit {
+        queues: old.queues.clone(),
+        ..named_limit(&new.name)
+    };
+    (first.amounts, request.amounts) =
+        change_entries(&old.amounts, &new.amounts, -1, MAX_OVERRIDES);
+    (first.tiers, request.tiers) = change_entries(&old.tiers, &new.tiers, -1, MAX_TIERS);
+    let first = Some(first).filter(|first| first.amounts.len() + first.tiers.len() > 0);
+    let requests = first.into_iter().chain([request]);
+    requests.map(|one| Write::limit(one, false)).collect()
+}
+
+fn named_limit(name: &str) -> Limit {
+    Limit {
+        name: name.to_owned(),
+        ..Limit::default()
+    }
+}
+
+type Entries = BTreeMap<String, i64>;
+
+/// The entries of two requests that change `old` to `new`. The first is empty, unless the removals don't fit into the second.
+fn change_entries(old: &Entries, new: &Entries, removed: i64, max: usize) -> (Entries, Entries) {
+    let removals = old.keys().filter(|key| !new.contains_key(*key));
+    let mut removals: Entries = removals.map(|key| (key.clone(), removed)).collect();
+    let mut changes = new.clone();
+    changes.retain(|key, value| old.get(key) != Some(value));
+    if removals.len() + changes.len() <= max {
+        changes.append(&mut removals);
+    }
+    (removals, changes)
+}
+
+/// The server replaces a schedule as a whole, so this reads its pause at the last moment. New times discard a tick that
+/// is due, so it also waits for such a tick.
+async fn put_schedule(client: &MutationFlags, mut new: Schedule) -> Result<(), CommandError> {
+    for polls_left in (0..MAX_TICK_POLLS).rev() {
+        let Some(old) = fetch_schedule(&client.client, &new.name, 0).await?.schedule else {
+            break;
+        };
+        if time_zone(&old) == time_zone(&new) {
+            new.time_zone.clone_from(&old.time_zone);
+        }
+        let keeps_times = (&old.cron, &old.time_zone) == (&new.cron, &new.time_zone);
+        let is_due = (1..clock::wall_ns() + TICK_MARGIN_NS).contains(&old.next_tick);
+        if keeps_times || !is_due || polls_left == 0 {
+            new.paused |= old.paused;
+            break;
+        }
+        tokio::time::sleep(TICK_POLL_INTERVAL).await;
+    }
+    let call = client.mutate(to_request(new), ScheduleService::put_schedule);
+    call.await.map(drop)
+}
+
+pub fn to_request(schedule: Schedule) -> PutScheduleRequest {
+    PutScheduleRequest {
+        name: schedule.name,
+        cron: schedule.cron,
+        time_zone: schedule.time_zone,
+        paused: schedule.paused,
+        missed: schedule.missed,
+        task: schedule.task,
+    }
+}

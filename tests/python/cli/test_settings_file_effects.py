@@ -1,0 +1,87 @@
+"""`corndogs settings diff` shows what a change would do to the current tasks."""
+
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+from polling import until
+from servers import Server
+from test_cli import DONE, FAILED
+from test_command_tree import at_terminal
+from test_settings_file import Settings
+
+
+@pytest.fixture
+def sh(server: Server) -> Settings:
+    return Settings(server.port)
+
+
+def effects(sh: Settings, file: str, options: str = "") -> list[str]:
+    return re.findall(r"^    ! (.*)", sh.diff(file, options), re.MULTILINE)
+
+
+def finish(sh: Settings) -> str:
+    uuid: str = sh.submit("--payload kept")
+    sh(f"task complete {uuid}")
+    return uuid
+
+
+def test_shorter_retentions_count_the_tasks_that_they_delete(sh: Settings, tmp_path: Path) -> None:
+    sh.apply("[queue.mail]\npayload-retention = '1d'")
+    finished, dead = [finish(sh), finish(sh)], sh.failed("broken", -1)
+    assert effects(sh, "[queue.mail]\nretention = '1h'\ndead-retention = '1h'\npayload-retention = '1h'") == []
+    expected = ["would delete 2 finished tasks", "would delete the kept payloads of 2 finished tasks", "would delete 1 dead task"]
+    file = "[queue.mail]\nretention = 1\ndead-retention = 1"
+    until(lambda: effects(sh, file) == expected)
+
+    (tmp_path / "file").write_text(file)
+    code, shown = at_terminal(sh, b"\n", "settings", "apply", str(tmp_path / "file"))
+    assert code == FAILED and expected[0] in shown
+    assert (sh.listed("--status completed"), sh.listed("--status dead")) == (finished, [dead])
+
+
+def test_prune_never_deletes_tasks(start: Any) -> None:
+    sh = Settings(start("--archive-retention", "1s").port)
+    sh.apply("[queue.mail]\nretention = '1d'")
+    uuid = finish(sh)
+    until(lambda: effects(sh, "[queue.mail]") == ["would delete 1 finished task"])
+    assert "cannot prune [queue.mail]" in sh.apply("[queue.other]", "--prune --yes", FAILED)
+    assert sh.listed("--status completed") == [uuid] and sh.queue("mail")["retention"] == 86_400
+
+
+def test_lower_limits_name_the_tenants_that_they_block(sh: Settings) -> None:
+    queue = "[queue.mail]\ngroup-by = 'org'\nrate-limit = '100/h'\n"
+    limit = "[limit.calls]\nqueue = 'mail'\nby = 'org'\nper = '1h'\namount = 100\n"
+    sh.apply(queue + limit)
+    for org in ["acme", "acme", "globex", "globex", "initech"]:
+        sh.submit(f"--metadata org={org} --cost tokens=10")
+        sh("task claim -q mail")
+    for _ in range(2):
+        sh.submit("--metadata org=initech")
+
+    assert effects(sh, limit.replace("100", "2") + "for.globex = 3") == ["would block claims for acme (2 of 2)"]
+    assert effects(sh, limit.replace("100", "3")) == []
+    both = "would block claims for acme ({0} of {1}), globex ({0} of {1})"
+    assert effects(sh, "[limit.new]\nby = 'org'\nunit = 'tokens'\namount = 15") == [both.format(20, 15)]
+    assert effects(sh, queue + "max-in-flight-per-group = 2") == [both.format(2, 2)]
+    assert effects(sh, queue + "max-in-flight = 4") == ["would block claims: 5 running, limit 4"]
+    assert effects(sh, queue.replace("100", "4")) == ["would block claims for all tasks (5 of 4)"]
+    assert effects(sh, queue + "max-waiting = 1") == ["would reject submits: 2 waiting, limit 1"]
+    assert effects(sh, queue + "max-waiting-per-group = 2") == ["would reject submits for initech (2 of 2)"]
+    assert effects(sh, queue + "max-waiting = 3\nmax-in-flight = 6\ntime-limit = '1h'") == []
+    until(lambda: "would end the attempt of 5 running tasks" in "".join(effects(sh, queue + "time-limit = 1")))
+    sh("limit pause calls --indefinitely")
+    assert effects(sh, queue, "--prune") == ["would no longer restrict 2 waiting tasks", "would end the limit's pauses"]
+
+
+def test_schedules_show_their_next_tick(sh: Settings) -> None:
+    file = "[schedule.leap]\ncron = '0 3 29 2 *'\n"
+    [created] = effects(sh, file + "time-zone = 'Asia/Tokyo'")
+    assert re.fullmatch(r"next tick: \d{4}-02-28T18:00:00[^,]*", created)
+    sh.apply(file)
+    sh.diff(file, code=DONE)
+    [changed] = effects(sh, file.replace("0 3", "0 4"))
+    assert re.match(r"next tick: .*-02-29T04:00.*, instead of .*-02-29T03:00", changed)
+    for stopping in [effects(sh, file + "paused = true"), effects(sh, "[queue.q]", "--prune")]:
+        assert re.match(r"would no longer tick at .*-02-29T03:00", stopping[0])
