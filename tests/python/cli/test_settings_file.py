@@ -428,7 +428,8 @@ def test_documented_ci_job_shows_the_diff_and_applies_it(guarded: Server, tmp_pa
         variables = environment(
             PATH=f"{tmp_path}:{os.environ['PATH']}",
             CORNDOGS_ADDRESS=f"127.0.0.1:{guarded.port}",
-            CORNDOGS_TOKEN=(tmp_path / caller).read_text().strip(),
+            RUNNER_TEMP=str(tmp_path),
+            TOKEN=(tmp_path / caller).read_text().strip(),
             GITHUB_STEP_SUMMARY=str(summary),
         )
         ran = subprocess.run(["bash", "-ec", script], cwd=tmp_path, env=variables, stdin=subprocess.DEVNULL, check=False)

@@ -1,28 +1,25 @@
 """`corndogs settings apply` while nodes fail, operators pause, and schedules tick."""
 
-import signal
 import subprocess
 from datetime import datetime
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 from polling import until
 from servers import BINARY, PATIENCE, Cluster, Server, environment
 from test_cli import DONE
-from test_settings_file import Settings, call
-
-QUEUES = 300
+from test_cli_failover import MARKER, failing_node
+from test_settings_file import Settings
 
 
 def many(version: int) -> str:
-    queues = "".join(f"[queue.q{number:03}]\nmax-attempts = {version}\n" for number in range(QUEUES))
+    """The proxy of `failing_node` interrupts the write of the queue in the middle."""
+    names = [*(f"a{number}" for number in range(40)), MARKER, *(f"z{number}" for number in range(40))]
+    queues = "".join(f"[queue.{name}]\nmax-attempts = {version}\n" for name in names)
     limit = f"[limit.l{version}]\nby = 'key{version}'\namount = 1\n"
     return queues + limit + f"[schedule.tick]\nevery = 1\nmissed = 'all'\nqueue = 'ticks'\npayload = 'v{version}'\n"
-
-
-def start_apply(file: Path, address: str) -> subprocess.Popen[bytes]:
-    command = [BINARY, "settings", "apply", str(file), "--prune", "--yes", "--address", address]
-    return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, env=environment())
 
 
 def ticks(sh: Settings) -> list[int]:
@@ -41,35 +38,38 @@ def assert_one_tick_per_second(sh: Settings) -> None:
 @pytest.mark.slow
 def test_two_applies_outlast_a_leader_kill(cluster: Cluster, tmp_path: Path) -> None:
     leader = cluster.leader()
-    sh = Settings(cluster.ports[leader - 1])
+    follower: Any = SimpleNamespace(port=cluster.ports[leader - 1])
+    sh = Settings(follower.port)
     sh.apply(many(1))
     until(lambda: ticks(sh))
     (file := tmp_path / "file").write_text(many(2))
+    apply = [BINARY, "settings", "apply", str(file), "--prune", "--yes", "--address"]
     leader_first = ",".join(cluster.addresses[leader:] + cluster.addresses[:leader])
-    applies = [start_apply(file, address) for address in (leader_first, sh.address[1])]
-    until(lambda: sh.queue("q000")["default_max_attempts"] == 2)
-    assert [apply.poll() for apply in applies] == [None, None]
-    cluster.kill(leader)
-    assert [apply.wait(PATIENCE) for apply in applies] == [DONE, DONE]
+    others = []
+
+    def start_another_and_kill() -> None:
+        others.append(subprocess.Popen([*apply, leader_first], stdin=subprocess.DEVNULL, env=environment()))
+        cluster.kill(leader)
+
+    with failing_node(follower, instead=start_another_and_kill) as proxy:
+        one_address = proxy.address[1].split(",")[0]
+        subprocess.run([*apply, one_address], env=environment(), timeout=PATIENCE, check=True)
+    assert others[0].wait(PATIENCE) == DONE
     assert sh.diff(many(2), "--prune", DONE) == "No changes.\n"
     assert_one_tick_per_second(sh)
 
 
-@pytest.mark.slow
-def test_pauses_that_begin_during_an_apply_survive(server: Server, tmp_path: Path) -> None:
-    sh, last = Settings(server.port), f"q{QUEUES - 1}"
+def test_pauses_that_begin_during_an_apply_survive(server: Server) -> None:
+    sh = Settings(server.port)
     sh.apply(many(1))
-    (file := tmp_path / "file").write_text(many(2))
-    apply = start_apply(file, sh.address[1])
-    until(lambda: call(server, "GetQueue", {"queue": "q000"})["settings"]["defaultMaxAttempts"] == "2")
-    apply.send_signal(signal.SIGSTOP)
-    try:
-        assert sh(f"queue pause {last}")["settings"]["default_max_attempts"] == 1
+
+    def pause() -> None:
+        sh(f"queue pause {MARKER}")
         sh("schedule pause tick")
-    finally:
-        apply.send_signal(signal.SIGCONT)
-    assert apply.wait(PATIENCE) == DONE
-    assert sh.queue(last)["paused"] and sh.schedule("tick")["paused"]
+
+    with failing_node(server, instead=pause) as proxy:
+        proxy.text("settings apply - --prune --yes", stdin=many(2).encode())
+    assert sh.queue(MARKER)["paused"] and sh.schedule("tick")["paused"]
     sh.diff(many(2), "--prune", DONE)
 
 

@@ -7,7 +7,7 @@ use corndogs_console::escape::escape_name;
 use corndogs_console::timestamp::format_timestamp;
 use futures::{StreamExt, TryStreamExt, stream};
 
-use super::objects::{CONCURRENT_READS, Kind, Settings};
+use super::objects::{CONCURRENT_CALLS, Kind, Settings};
 use super::plan::{Action, Change, Plan};
 use crate::cli::commands::limit::fetch_limits;
 use crate::cli::connection::client::{ClientFlags, TaskService};
@@ -51,7 +51,7 @@ pub async fn add(
             .ok(),
     };
     let described = stream::iter(changes).map(|change| cluster.describe(change));
-    described.buffered(CONCURRENT_READS).try_collect().await
+    described.buffered(CONCURRENT_CALLS).try_collect().await
 }
 
 struct Cluster<'a> {

@@ -121,7 +121,8 @@ pub fn fold(key: &str) -> String {
 
 /// A file has arrays and tables, so it can express every name that the server accepts, unlike a command line.
 fn adapt(arg: Arg) -> Arg {
-    let arg = arg.ignore_case(true);
+    let takes_values = arg.get_action().takes_values();
+    let arg = arg.ignore_case(takes_values);
     match arg.get_long() {
         Some("metadata") => {
             arg.value_parser(|pair: &str| serde_json::from_str::<(String, String)>(pair))

@@ -17,8 +17,8 @@ use crate::proto::v1alpha1::{
     CheckScheduleRequest, Limit, PutScheduleRequest, QueueSettings, RateLimit, Schedule,
 };
 
-/// How many reads are in flight concurrently.
-pub const CONCURRENT_READS: usize = 16;
+/// How many calls are in flight concurrently.
+pub const CONCURRENT_CALLS: usize = 16;
 /// The metadata key in which the client libraries name the application that declares a schedule.
 const APP_KEY: &str = "app";
 

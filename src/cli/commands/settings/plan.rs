@@ -10,7 +10,7 @@ use toml::Value;
 
 use super::file::SettingsFile;
 use super::keys::Keys;
-use super::objects::{CONCURRENT_READS, Id, Kind, Settings, check_schedule, owner};
+use super::objects::{CONCURRENT_CALLS, Id, Kind, Settings, check_schedule, owner};
 use super::permissions::{OPERATE, Permissions, READ};
 use super::replica::Replica;
 use super::writes::{Write, to_request};
@@ -125,7 +125,7 @@ impl Plan {
             }
         };
         let checks = stream::iter(&file.schedules).map(|declared| check(declared));
-        let checked: Vec<_> = checks.buffered(CONCURRENT_READS).try_collect().await?;
+        let checked: Vec<_> = checks.buffered(CONCURRENT_CALLS).try_collect().await?;
         self.wanted
             .default_state
             .clone_from(&self.current.default_state);

@@ -1,7 +1,9 @@
 //! A dry run of changes to queues and limits. The server's own validation and state machine run in memory, so none of
 //! their rules is repeated here.
 
-use corndogs_server::api::queues::{limit_changes, limit_usage, settings};
+use corndogs_server::api::queues::{
+    current_settings, limit_changes, limits_response, translate_set_queue,
+};
 
 use super::objects::Settings;
 use super::writes::Write;
@@ -27,7 +29,7 @@ impl Replica {
     /// Makes a change, or returns the server's reason for rejecting it.
     pub fn apply(&mut self, write: &Write) -> Result<(), String> {
         let command = match write.clone() {
-            Write::Queue(request) => settings::translate_set(*request).map(Kind::SetQueue),
+            Write::Queue(request) => translate_set_queue(*request).map(Kind::SetQueue),
             Write::Limit(request) => limit_changes::translate_set(*request).map(Kind::SetLimit),
             Write::Schedule(_) | Write::DeleteSchedule(_) => return Ok(()),
         };
@@ -53,8 +55,8 @@ impl Replica {
     pub fn settings(&self) -> Settings {
         let controls = self.0.controls();
         let queues = controls.iter();
-        let queues = queues.map(|(queue, _)| settings::current_settings(&self.0, queue));
+        let queues = queues.map(|(queue, _)| current_settings(&self.0, queue));
         let limits: Vec<_> = controls.limits().iter().cloned().collect();
-        Settings::new(queues, limit_usage::limits_response(&limits).limits)
+        Settings::new(queues, limits_response(&limits).limits)
     }
 }

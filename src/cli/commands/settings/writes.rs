@@ -1,13 +1,15 @@
 //! The calls that change an object from one state to another. None of them ends a pause.
 
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 use std::time::Duration;
 
 use corndogs_console::CommandError;
 use corndogs_protocol::queue_settings::SCALARS;
+use futures::{StreamExt, TryStreamExt, stream};
 
 use super::keys::time_zone;
-use super::objects::{Id, Kind, Settings};
+use super::objects::{CONCURRENT_CALLS, Id, Kind, Settings};
 use crate::cli::commands::schedule::fetch_schedule;
 use crate::cli::connection::client::{MutationFlags, ScheduleService, TaskService};
 use crate::clock;
@@ -69,16 +71,22 @@ impl Write {
     }
 }
 
+/// Sends the writes in order. Neighbors that don't depend on each other are sent concurrently, so that they share commits.
 pub async fn send_all(client: &MutationFlags, writes: &[(Id, Write)]) -> Result<(), CommandError> {
-    for (done, (id, write)) in writes.iter().enumerate() {
-        if let Err(CommandError::Failed(why) | CommandError::Usage(why)) =
-            write.clone().send(client).await
-        {
-            return Err(CommandError::Failed(format!(
-                "{id}: {why}\nhint: {done} of {} changes were made before this one; run the command again to continue",
-                writes.len()
-            )));
-        }
+    let send = async |(id, write): &(Id, Write)| {
+        let sent = write.clone().send(client).await;
+        sent.map_err(|(CommandError::Failed(why) | CommandError::Usage(why))| {
+            CommandError::Failed(format!(
+                "{id}: {why}\nhint: the file may be partly applied; run the command again to continue"
+            ))
+        })
+    };
+    let are_independent = |(id, write): &(Id, Write), (next_id, next): &(Id, Write)| {
+        id.kind != Kind::Limit && id != next_id && discriminant(write) == discriminant(next)
+    };
+    for group in writes.chunk_by(are_independent) {
+        let calls = stream::iter(group).map(send);
+        calls.buffered(CONCURRENT_CALLS).try_collect::<()>().await?;
     }
     Ok(())
 }

@@ -3,6 +3,10 @@
 pub(crate) mod counts;
 pub(super) mod groups;
 pub mod limit_changes;
-pub mod limit_usage;
+pub(super) mod limit_usage;
 pub(super) mod schedules;
-pub mod settings;
+pub(super) mod settings;
+
+// For the dry run of `corndogs settings`.
+pub use limit_usage::limits_response;
+pub use settings::{current_settings, translate_set as translate_set_queue};
