@@ -69,15 +69,6 @@ fn run(bytes: &[u8]) {
                 assert!(bytes.len() <= text.len());
             }
         }
-        6 => match SettingsFile::parse("file", bytes.to_vec()) {
-            Ok(file) => {
-                let objects = file.queues.len() + file.limits.len() + file.schedules.len();
-                assert_eq!(file.ids().count(), objects);
-            }
-            Err(CommandError::Usage(why) | CommandError::Failed(why)) => {
-                assert!(why.chars().all(|c| c == '\n' || !c.is_control()), "{why:?}");
-            }
-        },
         _ => {
             if let Ok(mut task) = Task::decode(bytes) {
                 let is_sane = |c: char| c == '\n' || !c.is_control();
@@ -99,11 +90,6 @@ fn seeds() -> Vec<Vec<u8>> {
         r#"{"retry_backoff": {"initial": 1}}"#,
     );
     let complete = r#"{"uuid": "u", "next_task": {"queue": "q"}}"#;
-    let settings = concat!(
-        "[queue.mail]\nrate-limit = '100/min'\nmax_attempts = 1e1\nweight = { 'a.b' = 2 }\n",
-        "[limit.calls]\nby = ['customer']\nsmooth = true\nfor.acme = 0x10\n",
-        "[schedule.nightly]\nevery = '1d'\npaused = true\nmetadata.'a=b' = 1\n",
-    );
     let task = Task {
         uuid: "0192f5e0-1234-7abc-8def-0123456789ab".into(),
         queue: "queue".into(),
@@ -113,7 +99,7 @@ fn seeds() -> Vec<Vec<u8>> {
         last_error: "a\nb".into(),
         ..Task::default()
     };
-    let inputs: [(u8, &[u8]); 10] = [
+    let inputs: [(u8, &[u8]); 9] = [
         (0, submit.as_bytes()),
         (1, complete.as_bytes()),
         (2, b"2026-01-31T12:00:00Z"),
@@ -123,7 +109,6 @@ fn seeds() -> Vec<Vec<u8>> {
         (3, b"host=db password='a b' sslcert=c sslkey=k"),
         (4, b"cGF5bG9hZA=="),
         (5, &task.encode_to_vec()),
-        (6, settings.as_bytes()),
     ];
     inputs
         .map(|(kind, bytes)| {
@@ -132,4 +117,30 @@ fn seeds() -> Vec<Vec<u8>> {
             seed.bytes()
         })
         .into()
+}
+
+fuzz_target!(
+    /// The text of a settings file.
+    settings_file, 2_000, settings_seeds, run_settings
+);
+
+fn run_settings(bytes: &[u8]) {
+    match SettingsFile::parse("file", bytes.to_vec()) {
+        Ok(file) => {
+            let objects = file.queues.len() + file.limits.len() + file.schedules.len();
+            assert_eq!(file.ids().count(), objects);
+        }
+        Err(CommandError::Usage(why) | CommandError::Failed(why)) => {
+            assert!(why.chars().all(|c| c == '\n' || !c.is_control()), "{why:?}");
+        }
+    }
+}
+
+fn settings_seeds() -> Vec<Vec<u8>> {
+    let seeds = [
+        "[queue.mail]\nrate-limit = '100/min'\nmax_attempts = 1e1\nweight = { 'a.b' = 2 }\n",
+        "\u{feff}[limit.calls]\r\nby = ['customer']\r\nsmooth = true\r\nfor.acme = 0x10\r\n",
+        "[schedule.nightly]\nevery = '1d'\npaused = true\nmetadata.'a=b' = \"\\u001b\"\n",
+    ];
+    seeds.map(|seed| seed.as_bytes().to_vec()).into()
 }

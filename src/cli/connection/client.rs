@@ -35,6 +35,8 @@ pub const SHARED_OPTIONS_HEADING: &str = "Connection and output";
 const MAX_SILENCE: Duration = Duration::from_secs(20);
 /// The largest response that is accepted: as large as a server can be configured to send.
 const MAX_MESSAGE_BYTES: usize = 1 << 30;
+/// Part of the error for a call that exceeds the `limits` of its caller in the access file.
+const CALLER_LIMIT_PHRASE: &str = "its limit on this node";
 
 /// The generated client of a service, over a connection.
 pub trait ServiceClient {
@@ -155,7 +157,7 @@ impl ClientFlags {
         resolve(self.address.as_deref(), self.port)
     }
 
-    /// Makes later calls share a connection, and retries them even if there is only one address.
+    /// Makes later calls share a connection, and retries them even if there is only one address, or the caller has too many.
     pub fn prepare_for_many_calls(&mut self) {
         self.makes_many_calls = true;
     }
@@ -305,7 +307,9 @@ impl ClientFlags {
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded(format!("no response within {limit:?}")),
             };
-            if !is_node_failure(&status) {
+            let is_throttled =
+                self.makes_many_calls && status.message().contains(CALLER_LIMIT_PHRASE);
+            if !is_node_failure(&status) && !is_throttled {
                 let in_doubt = if failover.is_in_doubt { in_doubt } else { "" };
                 return Err(self.node_error(&(describe_status(&status) + in_doubt)));
             }

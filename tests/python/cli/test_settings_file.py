@@ -239,6 +239,7 @@ MISTAKES = [
     ("[limit.l]\nby = 'a'\nfor.acme.com = 1", "for: a name with a dot needs quotes"),
     ("[limit.l]\nby = 'a'\nfor.'x/y' = 1", "for: "),
     ("[queue.q]\ngroup-by = 'a'\n[limit.l]\nqueue = 'q'\nby = 'b'", "crosses"),
+    ("[limit.q-rate-limit]\nqueue = 'q'\nper = 1\namount = 1\n[queue.q]\nrate-limit = '2/s'", "make them equal"),
     ("[schedule.s]", "cron: missing"),
     ("[schedule.s]\ncron = '0 25 * * *'", "cron: "),
     ("[schedule.s]\ncron = '@daily'\ntime-zone = 'Berlin'", "time-zone: must be an IANA name"),
@@ -280,6 +281,14 @@ def test_overrides_change_only_with_their_table(sh: Settings) -> None:
     assert sh.limits()["l"]["amounts"] == {"acme": 9}
     sh.apply(limit + "for = {}")
     assert sh.limits()["l"]["amounts"] == {}
+
+
+def test_rate_limit_and_claims_per_second_change_independently(sh: Settings) -> None:
+    sh("task submit -q q")
+    for rate, claims in [("5/s", 5), ("5/s", 9), ("5/min", 9), ("5/min", 0), ("5/s", 5), ("off", 5), ("5/s", 5), ("off", 0)]:
+        sh.apply(f"[queue.q]\nrate-limit = '{rate}'\nmax-claims-per-s = {claims}")
+        saved = sh.queue("q")
+        assert ((saved["rate_limit"] or {}).get("per"), saved["max_claims_per_s"]) == ({"5/s": 1, "5/min": 60}.get(rate), claims)
 
 
 def test_full_tables_can_be_replaced(sh: Settings) -> None:
@@ -386,7 +395,7 @@ def test_json_output(sh: Settings) -> None:
 
 
 def test_diff_escapes_control_characters(sh: Settings) -> None:
-    shown = sh.diff('[schedule."a\\u202eb"]\ncron = "@daily"\npayload = "\\u001b[2J\\u009b\\n"\nmetadata."k\\u200b" = 1')
+    shown = sh.diff('[schedule."a\\u202eb"]\ncron = "@daily"\npayload = "\\u001b[2J\\u009b\\u00a0\\n"\nmetadata."k\\u200b" = 1')
     assert shown.isascii() and all(line.isprintable() for line in shown.split("\n")), shown
 
 
@@ -440,3 +449,10 @@ def test_documented_ci_job_shows_the_diff_and_applies_it(guarded: Server, tmp_pa
     assert run(diff, "reader", SAMPLE + "typo = 1")[0] != 0
     assert run(apply, "deployer", SAMPLE)[0] == 0
     assert run(diff, "reader", SAMPLE) == (0, "~~~diff\nNo changes.\n~~~\n")
+
+
+def test_calls_beyond_the_callers_limit_are_retried(start: Any, tmp_path: Path) -> None:
+    rules = '[anybody]\nmay = [{ roles = ["operate"], queues = ["*"] }]\nlimits = { calls = 2 }\n'
+    (tmp_path / "access.toml").write_text(rules)
+    sh = Settings(start("--access", str(tmp_path / "access.toml")).port)
+    assert "12 created" in sh.apply("".join(f"[queue.q{number}]\nretention = 5\n" for number in range(12)))

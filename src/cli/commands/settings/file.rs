@@ -123,50 +123,37 @@ impl SettingsFile {
         let (mut file, mut problems) = (Self::default(), Vec::new());
         for (key, section) in &sections {
             let (key, at) = (key.get_ref(), key.span().start);
-            match (
-                fold(key).trim_end_matches('s'),
-                section.get_ref().as_table(),
-            ) {
-                ("queue", Some(tables)) => {
-                    let queues = file.parse_section(
-                        Kind::Queue,
-                        tables,
-                        QueueTable::into_request,
-                        &mut problems,
-                    );
-                    file.queues.extend(queues);
+            let mut kinds = [Kind::Queue, Kind::Limit, Kind::Schedule].into_iter();
+            let kind = kinds.find(|kind| fold(key).trim_end_matches('s') == kind.name());
+            match kind.zip(section.get_ref().as_table()) {
+                Some((kind, tables)) => file.add_section(kind, tables, &mut problems),
+                None => {
+                    let expected = "a table [queue.NAME], [limit.NAME] or [schedule.NAME]";
+                    problems.push((at, format!("{}: expected {expected}", escape_name(key))));
                 }
-                ("limit", Some(tables)) => {
-                    let limits = file.parse_section(
-                        Kind::Limit,
-                        tables,
-                        LimitFlags::into_limit,
-                        &mut problems,
-                    );
-                    file.limits.extend(limits);
-                }
-                ("schedule", Some(tables)) => {
-                    let schedules = file.parse_section(
-                        Kind::Schedule,
-                        tables,
-                        ScheduleTable::into_schedule,
-                        &mut problems,
-                    );
-                    file.schedules.extend(schedules);
-                }
-                _ => problems.push((
-                    at,
-                    format!(
-                        "{}: expected a table [queue.NAME], [limit.NAME] or [schedule.NAME]",
-                        escape_name(key)
-                    ),
-                )),
             }
         }
         drop(sections);
         (file.name, file.text) = (name.to_owned(), text);
         file.reject(problems)?;
         Ok(file)
+    }
+
+    fn add_section(&mut self, kind: Kind, tables: &DeTable, problems: &mut Vec<Problem>) {
+        match kind {
+            Kind::Queue => {
+                let queues = self.parse_section(kind, tables, QueueTable::into_request, problems);
+                self.queues.extend(queues);
+            }
+            Kind::Limit => {
+                let limits = self.parse_section(kind, tables, LimitFlags::into_limit, problems);
+                self.limits.extend(limits);
+            }
+            Kind::Schedule => {
+                let new = self.parse_section(kind, tables, ScheduleTable::into_schedule, problems);
+                self.schedules.extend(new);
+            }
+        }
     }
 
     fn parse_section<F: Args + FromArgMatches, T>(
@@ -179,6 +166,9 @@ impl SettingsFile {
         let mut parser = FlagTable::new::<F>(kind.name());
         let mut objects = Vec::new();
         for (name, table) in tables {
+            if problems.len() > MAX_REPORTED_PROBLEMS {
+                break;
+            }
             let (id, at) = (kind.id(name.get_ref()), name.span().start);
             let parsed = match table.get_ref().as_table() {
                 _ if self.offsets.contains_key(&id) => {
@@ -256,11 +246,7 @@ impl SettingsFile {
             _ = write!(message, "\n{line}{why:.MAX_MESSAGE_CHARS$}");
         }
         if problems.len() > MAX_REPORTED_PROBLEMS {
-            _ = write!(
-                message,
-                "\nand {} more",
-                problems.len() - MAX_REPORTED_PROBLEMS
-            );
+            message.push_str("\nand more");
         }
         Err(CommandError::Usage(message))
     }

@@ -1,6 +1,6 @@
 //! `corndogs settings`: queues, limits and schedules in one TOML file.
 //!
-//! [`file`] parses the file, [`plan`] compares it with the server's [`objects`], and [`writes`] makes the changes.
+//! `file` parses the file, `plan` compares it with the server's `objects` and tries it on a `replica`, and `writes` makes the changes.
 
 mod effects;
 pub mod file;
@@ -30,9 +30,8 @@ use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 verbs! {
     /// Export, compare and apply a file of queues, limits and schedules
     ///
-    /// The file is TOML, with tables such as [queue.mail], [limit.calls] and [schedule.nightly]. Their keys are the options of
+    /// The file is TOML, with tables such as `[queue.mail]`, `[limit.calls]` and `[schedule.nightly]`. Their keys are the options of
     /// `queue set`, `limit set` and `schedule set`.
-    #[allow(clippy::doc_markdown, rustdoc::broken_intra_doc_links, reason = "this is the help")]
     SettingsCommand {
         Export(ExportSettings),
         Diff(DiffSettings),

@@ -12,11 +12,11 @@ use super::file::SettingsFile;
 use super::keys::Keys;
 use super::objects::{CONCURRENT_CALLS, Id, Kind, Settings, check_schedule, owner};
 use super::permissions::{OPERATE, Permissions, READ};
-use super::replica::Replica;
+use super::replica::{Replica, declared_settings};
 use super::writes::{Write, to_request};
 use crate::cli::connection::client::{ClientFlags, ClusterService};
 use crate::proto::cluster::StatusRequest;
-use crate::proto::v1alpha1::{Schedule, SetQueueRequest};
+use crate::proto::v1alpha1::Schedule;
 use crate::queue::schedule::MAX_SCHEDULES;
 use crate::version;
 
@@ -124,7 +124,7 @@ impl Plan {
                 None => check_schedule(client, to_request(declared.clone())).await,
             }
         };
-        let checks = stream::iter(&file.schedules).map(|declared| check(declared));
+        let checks = stream::iter(&file.schedules).map(check);
         let checked: Vec<_> = checks.buffered(CONCURRENT_CALLS).try_collect().await?;
         self.wanted
             .default_state
@@ -203,7 +203,7 @@ impl Plan {
             let writes = Write::between(&self.current, &self.wanted, id);
             pending.extend(writes.into_iter().map(|write| (id.clone(), write)));
         }
-        let mut replica = replicate(&self.current, cluster_version);
+        let mut replica = Replica::copy_of(&self.current, cluster_version);
         while !pending.is_empty() {
             let (accepted, mut problems) = (self.writes.len(), Vec::new());
             for (id, write) in std::mem::take(&mut pending) {
@@ -283,66 +283,6 @@ fn with_remedy(rejection: String) -> String {
                 + "; this depends on the cluster's other limits and queues, so remove those with --prune, or change them first"
         }
     }
-}
-
-/// The file's queues and limits, as an empty cluster would save them.
-fn declared_settings(file: &SettingsFile) -> Result<Settings, CommandError> {
-    let (mut replica, mut problems) = (Replica::new(version::NEWEST), Vec::new());
-    let queues = file.queues.iter().map(|queue| {
-        (
-            Kind::Queue.id(&queue.queue),
-            Write::Queue(Box::new(queue.clone())),
-        )
-    });
-    let limits = file.limits.iter().map(|limit| {
-        (
-            Kind::Limit.id(&limit.name),
-            Write::limit(limit.clone(), false),
-        )
-    });
-    for (id, write) in queues.chain(limits) {
-        problems.extend(
-            replica
-                .apply(&write)
-                .err()
-                .map(|why| file.problem(&id, &why)),
-        );
-    }
-    file.reject(problems)?;
-    let settings = replica.settings();
-    let contradicted = file.queues.iter().filter(|queue| {
-        let saved = settings.queue(&queue.queue).rate_limit.unwrap_or_default();
-        queue
-            .rate_limit
-            .is_some_and(|rate| rate.amount != saved.amount)
-    });
-    let why = "rate-limit: differs from the amount of the limit QUEUE-rate-limit, which enforces it; make them equal";
-    let problems = contradicted.map(|queue| file.problem(&Kind::Queue.id(&queue.queue), why));
-    file.reject(problems.collect())?;
-    Ok(settings)
-}
-
-/// Copies a cluster's queues and limits. They can contradict each other if they changed while they were read, in which case
-/// the server has the last word.
-fn replicate(settings: &Settings, cluster_version: u32) -> Replica {
-    let (mut replica, empty) = (Replica::new(cluster_version), Settings::default());
-    for id in settings
-        .ids(|_| true)
-        .filter(|id| id.kind != Kind::Schedule)
-    {
-        for write in Write::between(&empty, settings, &id) {
-            _ = replica.apply(&write);
-        }
-    }
-    // A paused queue counts towards the maximum of queues with settings.
-    for queue in settings.queues.values().filter(|queue| queue.paused) {
-        _ = replica.apply(&Write::Queue(Box::new(SetQueueRequest {
-            queue: queue.queue.clone(),
-            paused: Some(true),
-            ..SetQueueRequest::default()
-        })));
-    }
-    replica
 }
 
 fn differences(old: Option<Keys>, new: Option<Keys>) -> Vec<KeyChange> {

@@ -1,42 +1,69 @@
 //! A dry run of changes to queues and limits. The server's own validation and state machine run in memory, so none of
 //! their rules is repeated here.
 
+use corndogs_console::CommandError;
 use corndogs_server::api::queues::{
     current_settings, limit_changes, limits_response, translate_set_queue,
 };
 
-use super::objects::Settings;
+use super::file::SettingsFile;
+use super::objects::{Kind, Settings};
 use super::writes::Write;
-use crate::proto::durable::{Command, LogEntry, RaiseVersion, command::Kind};
+use crate::proto::durable::{Command, LogEntry, RaiseVersion, command};
+use crate::proto::v1alpha1::SetQueueRequest;
 use crate::queue::{self, Outcome};
 use crate::store::rows::Position;
 use crate::store::{MemoryStore, View};
+use crate::version;
 
 pub struct Replica(MemoryStore);
 
 impl Replica {
     /// An empty cluster of this version.
-    pub fn new(version: u32) -> Self {
+    fn new(version: u32) -> Self {
         let mut replica = Self(MemoryStore::new());
         let cluster_id = String::new();
-        _ = replica.execute(Kind::RaiseVersion(RaiseVersion {
+        _ = replica.execute(command::Kind::RaiseVersion(RaiseVersion {
             version,
             cluster_id,
         }));
         replica
     }
 
+    /// Copies a cluster's queues and limits. They can contradict each other if they changed while they were read. What is
+    /// rejected is then left out, and only the server checks it.
+    pub fn copy_of(settings: &Settings, version: u32) -> Self {
+        let (mut replica, empty) = (Self::new(version), Settings::default());
+        let ids = settings.ids(|_| true);
+        for id in ids.filter(|id| id.kind != Kind::Schedule) {
+            for write in Write::between(&empty, settings, &id) {
+                _ = replica.apply(&write);
+            }
+        }
+        // A paused queue counts towards the maximum of queues with settings.
+        for queue in settings.queues.values().filter(|queue| queue.paused) {
+            _ = replica.apply(&Write::Queue(Box::new(SetQueueRequest {
+                queue: queue.queue.clone(),
+                paused: Some(true),
+                ..SetQueueRequest::default()
+            })));
+        }
+        replica
+    }
+
     /// Makes a change, or returns the server's reason for rejecting it.
     pub fn apply(&mut self, write: &Write) -> Result<(), String> {
         let command = match write.clone() {
-            Write::Queue(request) => translate_set_queue(*request).map(Kind::SetQueue),
-            Write::Limit(request) => limit_changes::translate_set(*request).map(Kind::SetLimit),
+            Write::Queue(request) => translate_set_queue(*request).map(command::Kind::SetQueue),
+            Write::Limit(request) => {
+                limit_changes::translate_set(*request).map(command::Kind::SetLimit)
+            }
             Write::Schedule(_) | Write::DeleteSchedule(_) => return Ok(()),
         };
         self.execute(command.map_err(|invalid| invalid.to_string())?)
     }
 
-    fn execute(&mut self, kind: Kind) -> Result<(), String> {
+    fn execute(&mut self, kind: command::Kind) -> Result<(), String> {
         let command = Command {
             kind: Some(kind),
             ..Command::default()
@@ -59,4 +86,34 @@ impl Replica {
         let limits: Vec<_> = controls.limits().iter().cloned().collect();
         Settings::new(queues, limits_response(&limits).limits)
     }
+}
+
+/// The file's queues and limits, as an empty cluster would save them.
+pub fn declared_settings(file: &SettingsFile) -> Result<Settings, CommandError> {
+    let (mut replica, mut problems) = (Replica::new(version::NEWEST), Vec::new());
+    let mut create = |id, write| {
+        if let Err(why) = replica.apply(&write) {
+            problems.push(file.problem(&id, &why));
+        }
+    };
+    for queue in &file.queues {
+        let write = Write::Queue(Box::new(queue.clone()));
+        create(Kind::Queue.id(&queue.queue), write);
+    }
+    for limit in &file.limits {
+        let write = Write::limit(limit.clone(), false);
+        create(Kind::Limit.id(&limit.name), write);
+    }
+    file.reject(problems)?;
+
+    let (settings, mut problems) = (replica.settings(), Vec::new());
+    for queue in &file.queues {
+        let saved = settings.queue(&queue.queue).rate_limit.unwrap_or_default();
+        if queue.rate_limit.unwrap_or(saved).amount != saved.amount {
+            let why = "rate-limit: differs from the amount of the limit QUEUE-rate-limit, which enforces it; make them equal";
+            problems.push(file.problem(&Kind::Queue.id(&queue.queue), why));
+        }
+    }
+    file.reject(problems)?;
+    Ok(settings)
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use corndogs_console::escape::{escape_control, escape_name};
+use corndogs_console::escape::escape_name;
 use toml::Value;
 
 use super::plan::{Action, KeyChange, Plan};
@@ -64,7 +64,7 @@ fn format_plan(plan: &Plan, [create, update, remove]: [&str; 3]) -> String {
 /// Formats a value on one line.
 fn format_value(value: Option<&Value>) -> String {
     match value {
-        Some(value) => escape_control(&serde_json::json!(value).to_string()),
+        Some(value) => escape_name(&serde_json::json!(value).to_string()),
         None => "(unset)".to_owned(),
     }
 }

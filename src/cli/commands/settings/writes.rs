@@ -108,7 +108,7 @@ fn change_queue(old: &QueueSettings, new: QueueSettings) -> Vec<Write> {
         || (new.rate_limit.is_some() && request.max_claims_per_s.is_some())
     {
         request.rate_limit = Some(new.rate_limit.unwrap_or_default());
-        request.max_claims_per_s = Some(new.max_claims_per_s);
+        request.max_claims_per_s = Some(new.max_claims_per_s).filter(|claims| *claims != 0);
     }
     if new.default_retry_backoff != old.default_retry_backoff {
         request.default_retry_backoff = Some(new.default_retry_backoff.unwrap_or_default());
