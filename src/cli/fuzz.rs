@@ -1,10 +1,12 @@
-//! Fuzzes the CLI's input (JSON lines, flag values), and its formatting of server responses.
+//! Fuzzes the CLI's input (JSON lines, flag values, settings files), and its formatting of server responses.
 
+use corndogs_console::CommandError;
 use corndogs_console::timestamp::format_timestamp;
 use corndogs_fuzzing::{Input, InputBuilder, fuzz_target};
 use corndogs_postgres::settings::DatabaseConfig;
 use prost::Message;
 
+use super::commands::settings::file::SettingsFile;
 use super::flags::json_input::read_requests;
 use super::flags::payload::parse_base64;
 use super::flags::request_fields::{parse_key_value, parse_past_time};
@@ -115,4 +117,30 @@ fn seeds() -> Vec<Vec<u8>> {
             seed.bytes()
         })
         .into()
+}
+
+fuzz_target!(
+    /// The text of a settings file.
+    settings_file, 2_000, settings_seeds, run_settings
+);
+
+fn run_settings(bytes: &[u8]) {
+    match SettingsFile::parse("file", bytes.to_vec()) {
+        Ok(file) => {
+            let objects = file.queues.len() + file.limits.len() + file.schedules.len();
+            assert_eq!(file.ids().count(), objects);
+        }
+        Err(CommandError::Usage(why) | CommandError::Failed(why)) => {
+            assert!(why.chars().all(|c| c == '\n' || !c.is_control()), "{why:?}");
+        }
+    }
+}
+
+fn settings_seeds() -> Vec<Vec<u8>> {
+    let seeds = [
+        "[queue.mail]\nrate-limit = '100/min'\nmax_attempts = 1e1\nweight = { 'a.b' = 2 }\n",
+        "\u{feff}[limit.calls]\r\nby = ['customer']\r\nsmooth = true\r\nfor.acme = 0x10\r\n",
+        "[schedule.nightly]\nevery = '1d'\npaused = true\nmetadata.'a=b' = \"\\u001b\"\n",
+    ];
+    seeds.map(|seed| seed.as_bytes().to_vec()).into()
 }

@@ -6,3 +6,7 @@ pub mod limit_changes;
 pub(super) mod limit_usage;
 pub(super) mod schedules;
 pub(super) mod settings;
+
+// For the dry run of `corndogs settings`.
+pub use limit_usage::limits_response;
+pub use settings::{current_settings, translate_set as translate_set_queue};
