@@ -1,0 +1,176 @@
+"""Task logs, as a worker without a client library writes and reads them."""
+
+import hashlib
+import json
+import os
+import random
+import urllib.error
+import urllib.request
+
+import pytest
+from polling import until
+from servers import PATIENCE, metric
+
+PAGE = 4096
+LOG_BYTES = 'corndogs_history_bytes{kind="logs"}'
+
+
+class Api:
+    def __init__(self, server, token=""):
+        self.server, self.headers = server, {"authorization": f"Bearer {token}"} if token else {}
+
+    def call(self, method, service="CorndogsService", **fields):
+        url = f"http://127.0.0.1:{self.server.port}/corndogs.v1alpha1.{service}/{method}"
+        request = urllib.request.Request(url, json.dumps(fields).encode(), {"content-type": "application/json", **self.headers})
+        with urllib.request.urlopen(request, timeout=PATIENCE) as response:
+            return json.load(response)
+
+    def error(self, method, **fields):
+        with pytest.raises(urllib.error.HTTPError) as raised:
+            self.call(method, **fields)
+        return json.load(raised.value)
+
+    def running(self, queue="orders", **fields):
+        self.call("SubmitTask", queue=queue, currentState="paid", **fields)
+        return self.claim(queue)
+
+    def claim(self, queue="orders"):
+        return self.call("GetNextTask", queue=queue, currentState="paid", overrideTimeout=600)["task"]["uuid"]
+
+    def write(self, uuid, text="", attempt=1, **fields):
+        """Sends the write until the server has capacity for it."""
+        writes = [{"uuid": uuid, "attempt": attempt, "text": text, **fields}]
+        until(lambda: "dropped" not in self.call("WriteTaskLogs", writes=writes))
+
+    def read(self, uuid, **fields):
+        """The gaps as numbers, and the text between them."""
+        segments = self.call("ReadTaskLogs", uuid=uuid, **fields).get("segments", [])
+        return [part for one in segments for part in (int(one.get("omittedBytes", 0)), one.get("text")) if part]
+
+
+@pytest.fixture
+def api(server):
+    return Api(server)
+
+
+def test_each_attempt_has_its_log_which_outlives_the_lease_and_a_restart(api):
+    uuid = api.running()
+    before = api.call("GetTask", uuid=uuid)["task"]
+    api.write(uuid, "connecting\n")
+    assert api.call("GetTask", uuid=uuid)["task"] == before
+    api.call("FailTask", uuid=uuid, attempt=1)
+    api.claim()
+    api.write(uuid, "second <b>\x1b[31m\n", attempt=2)
+    api.call("CompleteTask", uuid=uuid, attempt=2)
+    api.write(uuid, "connecting\nabandoned\n")
+    api.write(uuid, "never started\n", attempt=3)
+    api.server.stop()
+    api.server.start_again()
+
+    newest = api.call("ReadTaskLogs", uuid=uuid)
+    assert (newest["attempt"], newest["attempts"]) == ("2", ["2", "1"])
+    assert api.read(uuid) == ["second <b>\x1b[31m\n"]
+    assert api.read(uuid, attempt=1) == ["connecting\nabandoned\n"]
+    assert api.read(uuid, attempt=1, fromOffset=11) == ["abandoned\n"]
+    api.write(uuid, attempt=2, discard=True)
+    assert api.call("ReadTaskLogs", uuid=uuid)["attempts"] == ["1"]
+
+
+def test_long_log_keeps_its_start_and_end_whatever_the_order_of_writes(api):
+    choices = random.Random(int(os.environ.get("CORNDOGS_SEED", "1")))
+    text = "".join(choices.choices("ab\nä€😀", k=100_000))
+    uuid, lengths = api.running(), [len(text), *choices.sample(range(len(text)), 5)]
+    choices.shuffle(lengths)
+    for length in lengths:
+        api.write(uuid, text[:length])
+    first, omitted, last = api.read(uuid)
+    assert text.startswith(first) and text.endswith(last)
+    assert len(first.encode()) + omitted + len(last.encode()) == len(text.encode())
+    assert PAGE - 4 < len(first.encode()) <= PAGE and 13 * PAGE < len(last.encode()) <= 15 * PAGE
+    # An offset inside a character skips to the next one.
+    assert all(first.endswith(api.read(uuid, fromOffset=offset)[0]) for offset in range(8))
+
+
+def test_readers_see_lost_pages_as_gaps(api):
+    uuid = api.running()
+    api.write(uuid, "second\n", page=1, offset=100)
+    api.write(uuid, page=5, offset=1107)
+    assert api.read(uuid) == [100, "second\n", 1000]
+    assert api.call("ReadTaskLogs", uuid=uuid)["endOffset"] == "1107"
+    assert api.read(uuid, fromOffset=1107) == []
+
+
+def test_logs_follow_a_task_through_several_queues(api):
+    uuid = api.running("a")
+    for attempt, (queue, following) in enumerate(["ab", "bc"], 1):
+        api.write(uuid, queue, attempt)
+        api.call("FailTask", uuid=uuid, attempt=attempt)
+        api.call("UpdateTasks", target={"filter": {"queue": queue}}, newQueue=following)
+        api.claim(following)
+    assert [api.read(uuid, attempt=attempt) for attempt in (1, 2)] == [["a"], ["b"]]
+
+
+def test_invalid_write_names_its_field_and_stores_nothing(api):
+    good = {"uuid": api.running(), "attempt": 1, "text": "x"}
+    for change, name in [({"attempt": 0}, "attempt"), ({"page": 3}, "offset"), ({"uuid": "x"}, "uuid")]:
+        assert f"writes[1].{name}" in api.error("WriteTaskLogs", writes=[good, good | change])["message"]
+    assert "at most 1048576 bytes" in api.error("WriteTaskLogs", writes=[good | {"text": "x" * 600_000}] * 2)["message"]
+    assert api.read(good["uuid"]) == []
+
+
+def test_earlier_cluster_version_rejects_logs(start):
+    api = Api(start("--hold-version", "8"))
+    error = api.error("WriteTaskLogs", writes=[{"uuid": api.running(), "attempt": 1, "text": "x"}])
+    assert error["code"] == "failed_precondition" and "cluster version 9" in error["message"]
+
+
+def test_callers_reach_only_the_logs_of_their_queues(start, tmp_path):
+    rules = ""
+    for name, roles, queue in [("worker", '"submit", "work"', "a"), ("reader", '"read"', "a"), ("other", '"operate"', "b")]:
+        rules += f'[[caller]]\nname = "{name}"\ntokens = ["sha256:{hashlib.sha256(name.encode()).hexdigest()}"]\n'
+        rules += f'may = [{{ roles = [{roles}], queues = ["{queue}"] }}]\n'
+    (tmp_path / "access").write_text(rules)
+    server = start(f"--access={tmp_path / 'access'}")
+    worker, reader, other = (Api(server, name) for name in ("worker", "reader", "other"))
+    uuid = worker.running("a")
+    worker.write(uuid, "secret")
+    other.write(uuid, "secret, forged")
+    other.write(uuid, discard=True)
+    assert reader.read(uuid) == ["secret"]
+    denied = [worker.error("ReadTaskLogs", uuid=uuid), other.error("ReadTaskLogs", uuid=uuid), reader.error("WriteTaskLogs")]
+    assert {error["code"] for error in denied} == {"permission_denied"}
+    through_records = worker.error("ReadRecords", service="RecordService", namespace="\x1ea", queries=[{"key": "0"}])
+    assert through_records["code"] in ("permission_denied", "invalid_argument")
+
+
+def test_flood_evicts_only_the_oldest_logs_of_its_own_queue(start, clock):
+    api = Api(start("--max-logs", "400KiB", "--max-results", "100KiB", clock=clock))
+    port, result = api.server.http_port, {"key": "result", "value": "eA==", "ttl": 86400}
+    api.call("WriteRecords", service="RecordService", namespace="flood", writes=[result])
+    quiet = api.running("quiet")
+    api.write(quiet, "kept")
+    flood, writes = [], []
+    while not writes or "dropped" not in api.call("WriteTaskLogs", writes=writes):
+        assert len(flood) < 20
+        flood.append(api.running("flood"))
+        writes = [{"uuid": flood[-1], "attempt": 1, "text": "x" * 60_000}]
+    assert metric(port, 'corndogs_task_log_dropped_bytes_total{reason="size"}') == 60_000
+    api.write(quiet, "kept, and more")
+
+    clock.advance(60)
+    until(lambda: metric(port, LOG_BYTES) <= 400 << 10)
+    assert (api.read(flood[0]), api.read(flood[-2]), api.read(quiet)) == ([], ["x" * 60_000], ["kept, and more"])
+    api.call("WriteRecords", service="RecordService", namespace="flood", writes=[result | {"key": "next"}])
+    assert api.call("ReadRecords", service="RecordService", namespace="flood", queries=[{"key": "result"}])["records"]
+    kinds = {incident["kind"] for incident in api.call("GetOverview", withIncidents=True).get("incidents", [])}
+    assert not kinds & {"evicted", "rejected"}
+    assert metric(port, 'corndogs_history_evicted_total{kind="records"}') == 0
+
+
+def test_logs_expire(start, clock):
+    api = Api(start("--task-log-retention", "1h", clock=clock))
+    uuid = api.running()
+    api.write(uuid, "old")
+    clock.advance(3601)
+    until(lambda: metric(api.server.http_port, LOG_BYTES) == 0)
+    assert api.read(uuid) == []
