@@ -9,6 +9,7 @@ import subprocess
 import time
 import urllib.error
 import zlib
+from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -73,6 +74,16 @@ SCHEDULES = [
     ("invoices-of-the-month", "0 6 1 * *", "invoices"),
     ("sync-the-crm", "0 8-18 * * 1-5", "crm-sync"),
 ]
+STATEMENT_LOG = [
+    "INFO building the statement of customer 4711",
+    "INFO loaded 10 invoices",
+    *(f"INFO rendered invoice INV-{number}" for number in range(2041, 2048)),
+    "WARNING invoice INV-2048 has the unknown country code XK",
+]
+STATEMENT_TRACE = """Traceback (most recent call last):
+  File "billing/statements.py", line 58, in render_invoice
+    rate = VAT_RATES[invoice.country]
+KeyError: 'XK'"""
 
 
 def payload(queue: Queue, chance: random.Random) -> dict[str, Any]:
@@ -101,6 +112,7 @@ class MailBacklog(Scenario):
         super().__init__()
         self.is_late = False
         self.refund = ""
+        self.statement = ""
 
     def pass_by(self, cluster: Cluster, home: Path) -> None:
         self.wait_for_version(cluster)
@@ -111,13 +123,15 @@ class MailBacklog(Scenario):
         self.wait(CALM_S + -(time.time() + CALM_S) % 60)
         self.be_late()
         self.suspend_refund()
+        self.fail_statement()
         backup = [BINARY, "backup", "--out", str(home / "backup"), "-a", cluster.addresses[0]]
         subprocess.run(backup, env=environment(), check=True, capture_output=True)
         # A trend needs two complete minutes.
         self.wait(LATE_S)
 
     def screenshots(self) -> dict[str, str]:
-        return {"overview": "", "settings": "queue/webhooks", "tasks": "tasks", "steps": f"task/{self.refund}"}
+        tasks = {"steps": f"task/{self.refund}", "task": f"task/{self.statement}"}
+        return {"overview": "", "settings": "queue/webhooks", "tasks": "tasks", **tasks}
 
     def prepare(self) -> None:
         for queue in QUEUES:
@@ -176,6 +190,21 @@ class MailBacklog(Scenario):
         for name, value in {"assess": {"needs_review": True, "amount": 240}, "notify": "#refunds"}.items():
             self.call("SaveStep", {**lease, "name": name, "value": encode(json.dumps(value))})
         self.call("SuspendTask", {**lease, "waits": [{"name": "approved", "timeout": 3 * 86400}]})
+
+    def fail_statement(self) -> None:
+        """Creates a dead task with a stack trace, progress, and a log for each attempt."""
+        task = {"queue": "statements", "payload": encode('{"customer": 4711}'), "metadata": {"function": "build_statement"}}
+        self.statement = self.call("SubmitTask", {**task, "maxAttempts": 2})["task"]["uuid"]
+        details = {"errorType": "KeyError", "location": "billing/statements.py in render_invoice", "stackTrace": STATEMENT_TRACE}
+        for attempt in (1, 2):
+            self.call("GetNextTask", {"queue": "statements", "worker": "billing-1", "waitMs": 30_000})
+            lease = {"uuid": self.statement, "attempt": attempt}
+            text = ""
+            for line in STATEMENT_LOG:
+                text += f"{datetime.now(timezone.utc).isoformat(timespec='milliseconds').replace('+00:00', 'Z')} {line}\n"
+                self.call("WriteTaskLogs", {"writes": [{**lease, "text": text}]})
+            self.call("ExtendTask", {**lease, "progress": {"done": 7, "total": 10, "text": "invoices"}})
+            self.call("FailTask", {**lease, "message": "KeyError: 'XK'", "errorDetails": details, "retryAfter": 1})
 
     def be_late(self) -> None:
         """The incident, and what people did meanwhile."""

@@ -69,6 +69,8 @@ files! {
     SCRIPT "tasks/external-links.js";
     SCRIPT "tasks/filter.js";
     SCRIPT "tasks/forms.js";
+    SCRIPT "tasks/last-error.js";
+    SCRIPT "tasks/log.js";
     SCRIPT "tasks/scan.js";
     SCRIPT "tasks/status.js";
     SCRIPT "tasks/status-tabs.js";

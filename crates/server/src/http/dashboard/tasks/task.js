@@ -1,17 +1,18 @@
-// The page of one task: its attempts, lease and payload, and the tasks before and after it.
+// The page of one task: its error, log, payload and attempts, and the tasks before and after it.
 import { useEffect, useMemo, useState } from "../vendor/preact-htm.js";
 import { ApiError, SLOW_POLL_MS, call, usePolled } from "../core/api.js";
 import { ActionButton, Badge, ErrorBanner, Table, link, onEnter } from "../core/components.js";
 import { ago, base64Of, count, counted, exactDuration, formatSeconds, ms, number, sentence, timestamp } from "../core/format.js";
 import { html } from "../core/html.js";
-import { settings } from "../core/settings.js";
 import { Parts } from "../workflows/run.js";
 import { argumentsOf } from "./arguments.js";
 import { REQUEUES, confirmRequeue } from "./bulk.js";
 import { RUNNING_WARNING } from "./celery.js";
-import { Content, StackTrace } from "./content.js";
+import { Content } from "./content.js";
 import { ExternalLinks } from "./external-links.js";
 import { EditPayload, Rerun } from "./forms.js";
+import { LastError } from "./last-error.js";
+import { TaskLog } from "./log.js";
 import { Steps } from "./steps.js";
 import { Move, Reschedule } from "./updates.js";
 import { WaitReasons } from "./wait-reasons.js";
@@ -114,6 +115,9 @@ export function Task({ name: uuid, may }) {
   if (!task) return html`<h2>Task</h2><${ErrorBanner} error=${found.error} />${found.data && html`<p>The task ${uuid} was not found.</p>`}`;
   const again = () => { found.again(); past.again(); };
   const [handler, isDead] = [task.metadata?.function, status.status === "dead"];
+  const isCompleted = status.status === "completed";
+  const history = attempts(past.data?.transitions ?? [], ms(task.notBefore));
+  const outcomes = new Map(history.map(one => [number(one.attempt), describeOutcome(one)]));
   const claim = (past.data?.transitions ?? []).filter(one => one.kind === "claimed").at(-1);
   const by = (past.data?.transitions ?? []).filter(one => one.operator).at(-1);
   const facts = [
@@ -127,7 +131,6 @@ export function Task({ name: uuid, may }) {
     status.runTimeUs && ["Last run time", exactDuration(status.runTimeUs / 1000)],
     waiting?.reasons && ["Waiting because", html`<${WaitReasons} reasons=${waiting.reasons} />`],
     waiting && number(task.startBy) && !number(task.attempt) && ["Expires", `${timestamp(task.startBy)}, unless a worker claims it first`],
-    task.progress && ["Progress", html`<${Progress} ...${task.progress} />`],
     status.isInFlight && ["Running on", html`${task.worker || "an unnamed worker"}${claim && ` since ${timestamp(claim.time)}, ${exactDuration(Math.max(1, Date.now() - ms(claim.time)))}`}; lease: ${number(task.expiresAt) ? html`<${Lease} until=${task.expiresAt} />` : "never expires"}`],
     (task.costs || task.used) && ["Costs", costs(task)],
     ["Priority", count(task.priority)], ["Attempts", describeAttempts(task, framework)], status.retries && !framework && !task.metadata?.sidekiq_jid && ["Retry policy", status.retries],
@@ -136,7 +139,8 @@ export function Task({ name: uuid, may }) {
     status.previousUuid && ["Previous task", html`<a href=${link("task", status.previousUuid)}>${status.previousUuid}</a>`],
     status.nextUuid && ["Next task", html`<a href=${link("task", status.nextUuid)}>${status.nextUuid}</a>`],
     task.run && ["Run", html`<a href=${link("run", task.run)}>${task.run}</a>`],
-    task.uniqueKey && ["Unique key", html`<a href=${link("tasks", "", { queue: task.queue, uniqueKey: task.uniqueKey })}>${task.uniqueKey}</a>`], task.lastError && ["Last error", task.lastError],
+    task.uniqueKey && ["Unique key", html`<a href=${link("tasks", "", { queue: task.queue, uniqueKey: task.uniqueKey })}>${task.uniqueKey}</a>`],
+    isCompleted && task.lastError && ["Earlier error", task.lastError],
     ...Object.entries(task.metadata ?? {}).filter(([key]) => key !== "function").sort().map(([key, value]) => [key, value && html`<a href=${link("tasks", "", { key, value, stands: "live and archived" })}>${value}</a>`]),
   ].filter(Boolean);
   const payload = status.isArchived && !status.isPayloadKept ? html`<${DeletedPayload} queue=${task.queue} />` : html`<${Content} title="Payload" base64=${task.payload} />`;
@@ -144,16 +148,19 @@ export function Task({ name: uuid, may }) {
   return html`<div class="title"><h2>${handler || `Task in ${task.queue}`}</h2><${Badge} status=${status.status} />${task.isCanceling && html`<${Badge} status="canceling" />`}</div><${ErrorBanner} error=${found.error} />
     <div class="row"><${Actions} found=${found.data} may=${may} done=${again} /><${ExternalLinks} task=${task} hasEnded=${status.isArchived || isDead} /></div>
     ${waiting && task.keepResult && !status.isSuspended && !isDead && may("work") && html`<${ManualResult} task=${task} done=${again} />`}
+    ${!isCompleted && html`<${LastError} message=${task.lastError} details=${status.errorDetails} />`}
+    ${number(task.attempt) > 0 && html`<${TaskLog} uuid=${uuid} outcomes=${outcomes} mayRead=${may("look")} />`}
+    ${task.progress && html`<p class="progress"><b>${status.isInFlight ? "Progress" : "Last progress"}</b>${" "}
+      <${Progress} ...${task.progress} /></p>`}
     <div class="arguments">${decoded || payload}</div>
     <dl class="facts card">${facts.map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>
-    <${StackTrace} details=${status.errorDetails} /><${Steps} ...${{ task, status, may }} done=${again} />
+    <${Steps} ...${{ task, status, may }} done=${again} />
     ${resultMissing && html`<p class="bar">The result is not available: ${resultMissing}</p>`}${result != null && html`<${Content} title="Result" base64=${result} />`}
     <${CeleryResult} ...${framework} />
     ${task.join && !status.isArchived && html`<${Parts} uuid=${uuid} join=${task.join} />`}
     <h3>Attempts</h3>
-    <${Table} label="Attempts" titles=${["#Attempt", "Worker", "Claimed", "#Wait time", "#Run time", "Outcome", "Error"]}>${attempts(past.data?.transitions ?? [], ms(task.notBefore)).map(one => html`<tr key=${one.attempt}>
+    <${Table} label="Attempts" titles=${["#Attempt", "Worker", "Claimed", "#Wait time", "#Run time", "Outcome", "Error"]}>${history.map(one => html`<tr key=${one.attempt}>
       <td class="n">${one.attempt}</td><td>${one.worker}</td><td>${timestamp(one.claimed * 1e6)}</td><td class="n">${one.isUpperBound && one.waited > 0 && "≤ "}${exactDuration(one.waited)}</td><td class="n">${exactDuration(one.worked)}</td><td>${describeOutcome(one)}${one.operator && `, by ${one.operator}`}</td><td class="text">${one.error}</td></tr>`)}</${Table}>
     ${number(past.data?.dropped) > 0 && html`<p class="soft">${count(past.data.dropped)} older history entries are no longer retained.</p>`}
-    ${!settings.logsUrl && html`<p class="soft">Corndogs does not store logs. To link to yours, start the server with <code>--logs-url</code>.</p>`}
     ${decoded && payload}`;
 }

@@ -1,0 +1,109 @@
+// The log of each attempt of a task, with a live tail.
+import { useContext, useEffect, useLayoutEffect, useRef, useState } from "../vendor/preact-htm.js";
+import { ApiError, PageContext, call, usePolled } from "../core/api.js";
+import { number, sentence, size } from "../core/format.js";
+import { html } from "../core/html.js";
+
+/** @typedef {{ omittedBytes?: string, text?: string }} Segment */
+/** @typedef {{ attempt?: string, attempts?: string[], segments?: Segment[], endOffset?: string, isDenied?: boolean }} Log */
+
+/** Scroll positions can be fractional. */
+const END_TOLERANCE_PX = 4;
+
+/**
+ * Replaces terminal control characters with escapes such as `\x1b`. `html` does that for bidirectional ones.
+ * @param {string} text
+ */
+export const escapeTerminalControls = text =>
+  text.replace(/(?![\t\n]|\r\n)\p{Cc}/gu, control => `\\x${control.charCodeAt(0).toString(16).padStart(2, "0")}`);
+
+/** @param {HTMLElement} box */
+function isBeingRead(box) {
+  const selection = getSelection();
+  const hasSelection = selection?.type === "Range" && selection.containsNode(box, true);
+  return hasSelection || box.scrollHeight - box.scrollTop - box.clientHeight > END_TOLERANCE_PX;
+}
+
+/**
+ * Polls the whole log, because a page that arrives late can fill a gap. Attempt 0 is the newest one with a log.
+ * @param {string} uuid
+ * @param {number} attempt
+ * @param {boolean} mayRead
+ */
+function useLog(uuid, attempt, mayRead) {
+  const wasDenied = useRef(false);
+  /** @returns {Promise<Log>} */
+  const read = async () => {
+    // The role may cover only other queues. Each denied call adds an audit record, so it is not repeated.
+    if (!mayRead || wasDenied.current) return { isDenied: true };
+    return call("ReadTaskLogs", { uuid, attempt }).catch(error => {
+      wasDenied.current = error instanceof ApiError && error.code === "permission_denied";
+      if (wasDenied.current) return { isDenied: true };
+      throw error;
+    });
+  };
+  return usePolled(read, [uuid, attempt, mayRead]);
+}
+
+/**
+ * Follows the end of the log. While the user reads, the text is frozen: an update could remove lines, or switch attempts.
+ * @param {Log | undefined} newest
+ * @param {string | undefined} query
+ */
+function useTail(newest, query) {
+  const { main } = useContext(PageContext);
+  const box = useRef(/** @type {HTMLElement | null} */ (null));
+  const shown = useRef({ log: newest, query });
+  const [, setResumes] = useState(0);
+  if (query !== shown.current.query || !box.current || !isBeingRead(box.current)) shown.current = { log: newest, query };
+  const scrollToEnd = () => box.current?.scrollTo(0, box.current.scrollHeight);
+  useLayoutEffect(scrollToEnd, [shown.current]);
+  // A page that returns from the browser's history has lost the box's scroll position.
+  useEffect(() => {
+    main.addEventListener("shown", scrollToEnd);
+    return () => main.removeEventListener("shown", scrollToEnd);
+  }, [main]);
+  const resume = () => {
+    getSelection()?.removeAllRanges();
+    scrollToEnd();
+    box.current?.focus();
+    setResumes(resumes => resumes + 1);
+  };
+  const { log } = shown.current;
+  const hasNews = newest?.segments && (newest.attempt !== log?.attempt || newest.endOffset !== log?.endOffset);
+  return { box, log, resume: hasNews && resume };
+}
+
+/** @param {Segment} segment */
+const renderSegment = ({ omittedBytes, text = "" }) =>
+  html`${number(omittedBytes) > 0 && html`<span class="gap">${size(omittedBytes)} omitted</span>`}
+    ${escapeTerminalControls(text)}`;
+
+/** @param {{ uuid: string, outcomes: Map<number, string>, mayRead: boolean }} props */
+export function TaskLog({ uuid, outcomes, mayRead }) {
+  const [chosen, setChosen] = useState(0);
+  const { data, error, of } = useLog(uuid, chosen, mayRead);
+  const { box, log, resume } = useTail(data, of);
+  if (error) return html`<p class="warning" role="status">The log could not be loaded. ${sentence(error.message)}</p>`;
+  if (!log) return null;
+  if (log.isDenied) return html`<p class="soft">To see this task's log, you need the role <code>read</code> for its queue.</p>`;
+  if (!log.attempt) {
+    return html`<p class="soft">No log is stored. To capture logs, start workers with <code>--logs failed</code> or${" "}
+      <code>CORNDOGS_TASK_LOGS=failed</code>. Use <code>all</code> to keep those of successful attempts too.</p>`;
+  }
+  const attempts = [...new Set([...(data?.attempts ?? []), log.attempt].map(Number))].sort((a, b) => b - a);
+  const options = attempts.map(one => {
+    const outcome = outcomes.has(one) ? `: ${outcomes.get(one)}` : "";
+    return html`<option key=${one} value=${one}>${`Attempt ${one}${outcome}`}</option>`;
+  });
+  /** @param {{ target: HTMLSelectElement }} event */
+  const choose = event => setChosen(Number(event.target.value));
+  return html`<div class="log">
+    <h3>Log</h3>
+    <select aria-label="Log of attempt" value=${chosen || log.attempt} onChange=${choose}>${options}</select>
+    <pre ref=${box} tabindex="0" role="region" aria-label="Log">
+      ${log.segments?.map(renderSegment) ?? html`<span class="soft">This attempt's log is no longer stored.</span>`}
+    </pre>
+    ${resume && html`<button type="button" class="primary" onClick=${resume}>Show new output</button>`}
+  </div>`;
+}
