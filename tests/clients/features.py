@@ -6,6 +6,7 @@ from collections.abc import Callable
 from sidekiq import HAS_RUBY
 
 FEATURES = {"hooks", "library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
+FEATURES |= {"last_progress", "task_logs"}
 CAPABILITIES = {
     "reasons",
     "release",
@@ -19,15 +20,18 @@ CAPABILITIES = {
     "strict_cancel",
     "canceled_keys",
     "queue_time_limit",
+    "task_log_calls",
 }
 """What a row may need of the server. Servers before 0.3.0 announce none of them."""
 
 IS_RELEASED_SERVER = os.environ.get("CORNDOGS_TEST_SERVER") == "released"
 MISSING_CAPABILITIES = CAPABILITIES if IS_RELEASED_SERVER else set(os.environ.get("CORNDOGS_TEST_SERVER_LACKS", "").split())
-# The other client libraries have all features.
+# The Python client has all features.
 _WORKER_FEATURES = {
-    "rust": FEATURES - {"hooks"},
-    "cli": FEATURES - {"hooks", "library"},
+    "go": FEATURES - {"last_progress", "task_logs"},
+    "typescript": FEATURES - {"last_progress", "task_logs"},
+    "rust": FEATURES - {"hooks", "last_progress", "task_logs"},
+    "cli": FEATURES - {"hooks", "library", "last_progress", "task_logs"},
     "sidekiq": {"lifecycle", "polling", "weights"},
     "external": set(os.environ.get("CORNDOGS_TEST_FEATURES", "stream").split()),
 }

@@ -209,12 +209,12 @@ class Trial(ExitStack):
         self.callback(started.kill)
         return started
 
-    def worker(self, address=None, client=None, **options):
+    def worker(self, address=None, client=None, variables=None, **options):
         """A process that works on the row's queue."""
         if self._polls:
             address = address or self.gate().address
             assert address in self._polling_addresses, "only a gate makes a worker poll"
-        started = self.adapter(address, client)
+        started = self.adapter(address, client, **variables or {})
         started.do("work", **{"queue": self.queue, "concurrency": 1, "lease_s": 30, "grace_s": 1, **options})
         # That may take long on a busy machine, and is nobody's fault.
         started.logs("started")
@@ -268,6 +268,16 @@ class Trial(ExitStack):
     def history(self, uuid):
         """What happened to a task."""
         return [each["kind"] for each in self.call("GetTaskHistory", uuid=uuid)["transitions"]]
+
+    def log(self, uuid: str, attempt: int = 0) -> str:
+        """Returns the stored text of an attempt's log, with `[N bytes omitted]` on a line for each gap."""
+        segments = self.call("ReadTaskLogs", uuid=uuid, attempt=attempt).get("segments", [])
+        gaps = (f"[{each['omittedBytes']} bytes omitted]\n" if "omittedBytes" in each else "" for each in segments)
+        return "".join(gap + each.get("text", "") for gap, each in zip(gaps, segments))
+
+    def await_log(self, uuid: str, pattern: str, attempt: int = 0) -> str:
+        """Returns an attempt's log once it matches."""
+        return until(lambda: re.search(pattern, self.log(uuid, attempt)), f"{pattern!r} in the task's log").string
 
     def take_away(self, uuid, worker=""):
         """Gives a held task to another worker, as after a long pause of its holder. Returns the task as that one has it."""

@@ -20,6 +20,7 @@ import rows_step_order
 import rows_step_recovery
 import rows_steps
 import rows_streams
+import rows_task_logs
 import rows_tasks
 import rows_time_limits
 from features import MISSING_CAPABILITIES, applies, needs_of
@@ -45,6 +46,7 @@ MODULES = [
     rows_options,
     rows_hooks,
     rows_time_limits,
+    rows_task_logs,
 ]
 ROWS = [row for module in MODULES for name, row in vars(module).items() if name.startswith("row_")]
 # The quick tier has neither Go nor Node.js.
@@ -110,6 +112,7 @@ POLLING_ROWS = [
     rows_handlers.row_93_a_kill_during_a_shutdown_makes_no_suspects,
     rows_handlers.row_94_a_task_whose_delivery_outlasts_its_lease_does_not_start,
     rows_cancellation.row_95_the_released_rule_warns_when_it_postpones_a_cancellation,
+    rows_task_logs.row_103_a_failure_carries_the_last_progress,
 ]
 
 

@@ -24,6 +24,7 @@ from ._processes.supervisor import CHANGED, REFUSED, FileWatcher, ParentWatcher,
 from ._processes.task_process import TaskProcess
 from ._runtime import event_loops, logs, sentry
 from ._runtime.job_context import running
+from ._task_logs.sender import MODES
 from ._worker import health
 from ._worker.abandoned import DEFAULT_MAX_ABANDONED
 from .app import App
@@ -89,6 +90,13 @@ def add_worker_options(parser: argparse.ArgumentParser) -> None:
         f"(default: {DEFAULT_MAX_ABANDONED})",
     )
     parser.add_argument(
+        "--logs",
+        type=str.lower,
+        choices=MODES,
+        help="store what attempts log and print on the server; failed omits those that complete their task "
+        "(default: the app's option, then CORNDOGS_TASK_LOGS, or off)",
+    )
+    parser.add_argument(
         "--grace",
         type=_seconds,
         default=20,
@@ -129,6 +137,7 @@ def _add_process_options(parser: argparse.ArgumentParser) -> None:
     group.add_argument("--parent", type=int, help=argparse.SUPPRESS)
     group.add_argument("--lifeline", type=int, help=argparse.SUPPRESS)
     group.add_argument("--channel", type=int, help=argparse.SUPPRESS)
+    group.add_argument("--stack-channel", type=int, help=argparse.SUPPRESS)
     group.add_argument("--health-file", help=argparse.SUPPRESS)
 
 
@@ -214,7 +223,8 @@ def _work(options: argparse.Namespace, load_app: Callable[[], App], pool: PoolOp
     logs.log_to_stderr(with_others=True)
     time_limit = None if options.time_limit is None else timedelta(seconds=options.time_limit)
     if options.channel is not None:
-        TaskProcess(app.worker(time_limit=time_limit), options.channel).run()
+        # The worker's own process decides which attempts have a log.
+        TaskProcess(app.worker(time_limit=time_limit, logs="off"), options.channel, options.stack_channel).run()
         return 0
     if pool and isinstance(options.prefetch, int):
         options.prefetch = min(options.prefetch * pool.size, _MAX_COUNT)
@@ -225,6 +235,7 @@ def _work(options: argparse.Namespace, load_app: Callable[[], App], pool: PoolOp
             prefetch=options.prefetch,
             time_limit=time_limit,
             max_abandoned=options.max_abandoned,
+            logs=options.logs,
             grace=timedelta(seconds=options.grace),
             queue_weights=dict(options.queue_weight),
         )

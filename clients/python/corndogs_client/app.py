@@ -29,6 +29,7 @@ from ._runtime import event_loops
 from ._runtime.job_context import is_working
 from ._serialization.values import AppValues
 from ._steps.journal import HandlesCancel
+from ._task_logs.sender import mode_of
 from ._transport import node_addresses
 from .batch import BatchFunction, BatchOptions, check_options, for_one_item
 from .client import Client
@@ -94,6 +95,8 @@ class App(Registry, TaskCalls):
     which may be a coroutine function, after the server has confirmed that a failure on that worker made a task dead.
 
     `time_limit` applies to functions without their own, unless the worker has one. By default, there is no limit.
+
+    `logs` is the default of the same option of its workers: see Worker.
     """
 
     def __init__(
@@ -109,12 +112,16 @@ class App(Registry, TaskCalls):
         on_submit: Callable[[Submit], Submit | None] | None = None,
         on_dead: Callable[[Task, TaskFailed], object] | None = None,
         time_limit: timedelta | None = None,
+        logs: Literal["off", "failed", "all"] | None = None,
     ) -> None:
         if not isinstance(name, str) or not name:
             raise ValueError(f'name: must be a string, as in App("shop"), got {name!r}')
         scalars.check_duration("retry_for", retry_for)
         scalars.check_time_limit(time_limit)
+        if logs is not None:
+            mode_of(logs)
         super().__init__(name, around, lifespan)
+        self._logs = logs
         self._time_limit = time_limit
         self.on_submit = on_submit
         self.on_dead = on_dead
@@ -428,10 +435,11 @@ class App(Registry, TaskCalls):
         grace: timedelta = timedelta(seconds=20),
         time_limit: timedelta | None = None,
         max_abandoned: int | None = None,
+        logs: Literal["off", "failed", "all"] | None = None,
     ) -> Worker[bytes]:
         """Creates a worker for the given queues, or for all of the app's queues. `corndogs-worker` runs this worker.
 
-        `time_limit` replaces the app's default. See Worker for the other options.
+        `time_limit` and `logs` replace the app's defaults. See Worker for the other options.
         """
         scalars.check_time_limit(time_limit)
         here = {known.queue for known in self.functions.values()}
@@ -465,6 +473,7 @@ class App(Registry, TaskCalls):
             grace=grace,
             codec=RAW,
             max_abandoned=max_abandoned,
+            logs=self._logs if logs is None else logs,
         )
 
     @contextlib.contextmanager

@@ -13,6 +13,8 @@ from typing import Any, Generic, Literal, TypeVar
 
 from ._protocol import scalars, wire
 from ._runtime import event_loops, logs
+from ._task_logs import capture
+from ._task_logs.sender import Sender, mode_of
 from ._worker.handler import Handler, is_async
 from ._worker.health import Health
 from ._worker.held_task import State
@@ -70,6 +72,9 @@ class Worker(Generic[T]):
     The worker claims from `queues` in addition to `queue`, always taking the next task across all of them. With
     `queue_weights`, it also claims from the queues named there, and serves all in proportion to their weights (default:
     1). `state` is the state to claim from (default: submitted).
+
+    With `logs="all"`, the server stores what each attempt logs and prints; "failed" omits attempts that complete their
+    task. The default is the environment variable CORNDOGS_TASK_LOGS, or "off".
     """
 
     def __init__(
@@ -91,6 +96,7 @@ class Worker(Generic[T]):
         prefetch: int | Literal["auto"] | None = None,
         queue_weights: Mapping[str, int] | None = None,
         max_abandoned: int | None = None,
+        logs: Literal["off", "failed", "all"] | None = None,
     ) -> None:
         if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("threading"):
             raise ValueError(
@@ -125,7 +131,9 @@ class Worker(Generic[T]):
         claim.queue_weights.update(weights)
         policy = Policy(is_async(handler), time_limit, backoff)
         self._handler = Handler(handler, codec, client._codec, concurrency, policy)
-        leases = Leases(client, claim, concurrency, prefetch or 0, self._handler, max_abandoned)
+        mode = mode_of(logs)
+        log_sender = None if mode == "off" else Sender(client._nodes, mode, event_loops.CallPoster(event_loops.loop()))
+        leases = Leases(client, claim, concurrency, prefetch or 0, self._handler, max_abandoned, log_sender)
         self._link = Link(leases, self._handler, grace)
         self._ran = False
         self._stop_requested: Future[None] = Future()
@@ -217,6 +225,8 @@ class Worker(Generic[T]):
         log.info(
             "started: claiming tasks of %s from %s", queues or "the default queue", ", ".join(self._client.addresses)
         )
+        if self._link.leases.log_sender is not None and not self._link.leases.runner.can_kill:
+            capture.install()
         self._handler.open(asyncio.get_running_loop())
         work = asyncio.create_task(event_loops.run(self._link.run()))
         try:

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import logging
 import os
 import queue
 import sys
@@ -213,6 +214,12 @@ async def report(step: dict[str, Any]) -> None:
         await asyncio.sleep(step["s"] / step["times"])
 
 
+async def log(step: dict[str, Any]) -> None:
+    for number in range(step.get("times", 1)):
+        logging.getLogger("contract").info("%s %d", step["text"], number)
+        await asyncio.sleep(0)
+
+
 async def submit_more(step: dict[str, Any]) -> None:
     await act.using(queue=step["queue"], unique_key=step.get("unique_key", "")).asubmit([])
 
@@ -281,6 +288,7 @@ STEPS = {
     "stay": stay,
     "child": child,
     "report": report,
+    "log": log,
     "submit": submit_more,
     "next": follow,
     "fail": fail,

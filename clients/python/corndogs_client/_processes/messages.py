@@ -2,15 +2,19 @@
 
 import asyncio
 import pickle
+import signal
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import BinaryIO, NamedTuple
 
 from .._proto import corndogs_pb2 as pb
 from .._proto.steps_pb2 import Step
+from .._task_logs.attempt_log import Source
 from ..model import Progress
 
 _LENGTH_BYTES = 8
+STACK_SIGNAL = getattr(signal, "SIGVTALRM", 0)
+"""Makes a task process dump its stack, even while C code holds the GIL. Programs rarely use this signal."""
 
 
 class StartedTask(NamedTuple):
@@ -20,6 +24,7 @@ class StartedTask(NamedTuple):
     has_recovery: bool
     has_order: bool
     has_strict_cancel: bool = False
+    has_log: bool = False
 
 
 class Start(NamedTuple):
@@ -29,6 +34,11 @@ class Start(NamedTuple):
 
 class Cancel(NamedTuple):
     position: int
+
+
+class Locate(NamedTuple):
+    position: int
+    error: Exception
 
 
 class Notice(NamedTuple):
@@ -51,6 +61,17 @@ class Ready(NamedTuple):
 class Report(NamedTuple):
     position: int
     progress: Progress
+
+
+class Output(NamedTuple):
+    position: int
+    source: Source
+    text: str
+
+
+class Located(NamedTuple):
+    position: int
+    details: pb.ErrorDetails
 
 
 class Spend(NamedTuple):

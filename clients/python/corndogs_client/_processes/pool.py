@@ -11,7 +11,7 @@ from functools import partial
 from .._proto import corndogs_pb2 as pb
 from .._proto.steps_pb2 import Step
 from .._runtime import logs
-from .._worker import outcomes
+from .._worker import error_details, outcomes
 from .._worker.held_task import HeldTask, Lease
 from .._worker.link import Link
 from ..job import Retry
@@ -46,6 +46,7 @@ class _Process(ProcessHandle):
     outcomes: Sequence[pb.WorkAct | None] = ()
     """Those of `tasks`, if they are withheld until the process has exited."""
     finished_tasks = 0
+    owes_stack = False
 
     def is_cancelled(self) -> bool:
         return all(held.cancelled.is_requested for held in reversed(self.tasks))
@@ -98,7 +99,13 @@ class ProcessPool:
             self._process_of.update((held.task.uuid, process) for held in tasks)
             started = [
                 messages.StartedTask(
-                    held.message, held.steps, held.open_waits, held.has_recovery, held.has_order, held.has_strict_cancel
+                    held.message,
+                    held.steps,
+                    held.open_waits,
+                    held.has_recovery,
+                    held.has_order,
+                    held.has_strict_cancel,
+                    held.log is not None,
                 )
                 for held in tasks
             ]
@@ -116,8 +123,17 @@ class ProcessPool:
         elif held.is_lost and process.is_cancelled():
             asyncio.get_running_loop().call_later(_LOST_LEASE_S, process.kill)
 
+    def locate(self, held: HeldTask, error: Exception) -> None:
+        process = self._process_of[held.task.uuid]
+        process.owes_stack = True
+        process.send(messages.Locate(process.tasks.index(held), error))
+
     def abandon(self, held: HeldTask) -> None:
-        self._process_of[held.task.uuid].kill()
+        process = self._process_of[held.task.uuid]
+        if process.owes_stack and held.lease is Lease.HELD and not self._link.leases.is_stopping:
+            process.dump_stack_and_kill()
+        else:
+            process.kill()
 
     async def _keep_one_running(self) -> None:
         failed_starts = 0
@@ -149,6 +165,10 @@ class ProcessPool:
         elif process.was_killed:
             log.warning("%s: killed process %d and its subprocesses", process.tasks[0], process.pid)
             process.outcomes = [None] * len(process.tasks)
+            for held in process.tasks:
+                if held.timeout_failure is not None and process.dumped_stack:
+                    details = held.timeout_failure.fail.error_details
+                    details.stack_trace = error_details.shortened_trace(process.dumped_stack + details.stack_trace)
         else:
             hint = "; it may have run out of memory" if code == -signal.SIGKILL else ""
             crash = ProcessCrashed(f"the task's process exited with {describe_exit(code)}{hint}")
@@ -163,6 +183,11 @@ class ProcessPool:
                 self._update_slots()
             case messages.Report(position, progress):
                 process.tasks[position].report(progress)
+            case messages.Output(position, source, text) if output := process.tasks[position].output:
+                output(source, text)
+            case messages.Located(position, details) if failure := process.tasks[position].timeout_failure:
+                failure.fail.error_details.CopyFrom(details)
+                process.owes_stack = False
             case messages.Spend(position, units):
                 process.tasks[position].spend(units)
             case messages.StoreCall(position, call_id, act):

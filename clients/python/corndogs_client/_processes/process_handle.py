@@ -18,6 +18,8 @@ log = logs.logger()
 
 # How long to wait for the last messages of a process that has exited.
 _DRAIN_S = 1.0
+# How long a process may take to dump its stack.
+_DUMP_S = 1.0
 
 
 class ProcessHandle:
@@ -33,11 +35,15 @@ class ProcessHandle:
         self._channel, their_channel = socket.socketpair()
         self._lifeline, their_lifeline = socket.socketpair()
         self._lifeline.setblocking(False)
-        with their_channel, their_lifeline:
-            lifeline, channel = their_lifeline.fileno(), their_channel.fileno()
+        self.dumped_stack = ""
+        self._stacks, their_stacks = socket.socketpair()
+        self._stacks.setblocking(False)
+        with their_channel, their_lifeline, their_stacks:
+            lifeline, channel, stacks = their_lifeline.fileno(), their_channel.fileno(), their_stacks.fileno()
             command = [sys.executable, "-I", "-S", reaper.__file__, str(lifeline), *command, "--channel", str(channel)]
+            command += ["--stack-channel", str(stacks)]
             self._reaper = subprocess.Popen(
-                command, cwd=directory, pass_fds=(lifeline, channel), start_new_session=True
+                command, cwd=directory, pass_fds=(lifeline, channel, stacks), start_new_session=True
             )
 
     async def run(self, receive: Callable[[object], None]) -> int:
@@ -57,6 +63,8 @@ class ProcessHandle:
             self._killing.cancel()
         self._writer.transport.abort()
         self._lifeline.close()
+        with self._stacks, suppress(OSError):
+            self.dumped_stack = self._stacks.recv(1 << 16).decode(errors="replace")
         while self._reaper.poll() is None:  # noqa: ASYNC110  # It is exiting.
             await asyncio.sleep(0.01)
         return int(code or self._reaper.returncode)
@@ -91,6 +99,14 @@ class ProcessHandle:
             await asyncio.sleep(CLEAN_UP_S)
             log.warning("killing task process %d before its lifespan, exit handlers or threads have finished", self.pid)
         self.kill()
+
+    def dump_stack_and_kill(self) -> None:
+        """The signal usually ends the process itself, after the dump."""
+        if not self.is_exiting:
+            with suppress(OSError):
+                os.kill(self.pid, messages.STACK_SIGNAL)
+        self.was_killed = self.is_exiting = True
+        asyncio.get_running_loop().call_later(_DUMP_S, self.kill)
 
     def kill(self) -> None:
         """Kills the process and its descendants. Harmless once they have exited."""

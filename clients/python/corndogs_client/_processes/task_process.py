@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import faulthandler
 import itertools
 import math
 import os
@@ -20,6 +21,8 @@ from .._proto import corndogs_pb2 as pb
 from .._proto.steps_pb2 import Step
 from .._runtime import event_loops
 from .._steps.journal import Journal
+from .._task_logs import capture
+from .._worker import outcomes
 from .._worker.held_task import HeldTask
 from ..errors import Suspended
 from ..job import Retry
@@ -33,12 +36,15 @@ _PROGRESS_INTERVAL_S = 0.1
 class TaskProcess:
     """Serves the worker at the other end of a socket."""
 
-    def __init__(self, worker: Worker[bytes], descriptor: int) -> None:
+    def __init__(self, worker: Worker[bytes], descriptor: int, stack_descriptor: int | None) -> None:
         self.handler = worker._handler
         self._codec = worker.client._codec
         self._socket = socket.socket(fileno=descriptor)
         self._socket.setblocking(True)
         self._socket.set_inheritable(False)
+        if stack_descriptor is not None:
+            os.set_inheritable(stack_descriptor, False)
+            faulthandler.register(messages.STACK_SIGNAL, stack_descriptor, all_threads=False, chain=True)
         self._pid = os.getpid()
         self._lock = threading.RLock()
         self._loop = asyncio.new_event_loop()
@@ -103,6 +109,8 @@ class TaskProcess:
                         self._start(message)
                     case messages.Cancel(position):
                         self.handler.cancel(self._tasks[position])
+                    case messages.Locate(position, error):
+                        self._locate(self._tasks[position], error)
                     case messages.Notice(position, is_worker_stopping, is_task_canceling):
                         self._tasks[position].notify(is_worker_stopping, is_task_canceling)
                     case messages.StoreResult():
@@ -110,7 +118,13 @@ class TaskProcess:
         finally:
             self._call_in_main_thread(None)
 
+    def _locate(self, held: "_ForwardedTask", error: Exception) -> None:
+        self.handler.locate(held, error)
+        self.send(held, messages.Located(held.position, outcomes.details_of(error)))
+
     def _start(self, start: messages.Start) -> None:
+        if start.tasks[0].has_log:
+            capture.install()
         self._tasks = [_ForwardedTask(self, position, task) for position, task in enumerate(start.tasks)]
         for held in self._tasks:
             held.batch = held.policy.batch if start.is_batch else None
@@ -151,13 +165,14 @@ class TaskProcess:
             return
         with self._lock, suppress(ConnectionError):
             for each in self._tasks:
+                each._send_progress()
                 each.is_reported = True
-            outcomes = [self._outcomes.pop(each) for each in self._tasks]
-            self._socket.sendall(messages.encode(messages.Ended(outcomes, _resident_bytes())))
+            acts = [self._outcomes.pop(each) for each in self._tasks]
+            self._socket.sendall(messages.encode(messages.Ended(acts, _resident_bytes())))
 
 
 class _ForwardedTask(HeldTask):
-    """Forwards progress, usage and steps from the calling thread, so that they arrive even if it then holds the GIL."""
+    """Forwards progress, output, usage and steps from the calling thread, so that holding the GIL delays none."""
 
     def __init__(self, process: TaskProcess, position: int, task: messages.StartedTask) -> None:
         super().__init__(task.message, process.handler.policy, process)
@@ -168,6 +183,8 @@ class _ForwardedTask(HeldTask):
         self.position = position
         self.is_reported = False
         self._task_process = process
+        if task.has_log:
+            self.output = lambda source, text: process.send(self, messages.Output(position, source, text))
 
     def report(self, progress: Progress) -> None:
         is_scheduled, self.progress = self.progress is not None, progress

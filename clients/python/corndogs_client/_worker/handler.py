@@ -16,11 +16,12 @@ from typing import Any, Generic, TypeVar
 from .._runtime import event_loops, sentry, tracing
 from .._runtime.job_context import running, set_current_job
 from .._steps import own_turns, turns
+from .._task_logs import capture
 from ..codec import Codec
 from ..errors import Suspended
 from ..job import Job
 from ..model import Task
-from . import django_connections, outcomes
+from . import django_connections, outcomes, stacks
 from .batch_run import BatchRun
 from .held_task import HeldTask
 from .policy import Dispatcher, Policy
@@ -111,17 +112,20 @@ class Handler(Generic[T]):
         """Runs the function on a task or a batch, and passes each outcome to `held.end`."""
         held = tasks[0]
         batch = held.batch and BatchRun(held.batch, tasks, self._result_codec, self.post, self.post_back)
+        for other in tasks[1:]:
+            other.batch_head = held
         if held.policy.is_coroutine:
             self.post(lambda: self._create(held, batch.arun() if batch else self._work(held)))
         else:
             call = batch.run if batch else partial(self._work_in_thread, held)
-            self._start_call(lambda: self._context.copy().run(call))
+            self._start_call(lambda: self._context.copy().run(_call_in_thread, held, call))
 
     def _create(self, held: HeldTask, work: Any) -> None:
         held.running = self._loop.create_task(work)
 
     async def _work(self, held: HeldTask) -> None:
         if held.begin():
+            capture.current.set(held.output)
             try:
                 with tracing.working(held.task), sentry.isolated(held.task):
                     await self._finish(held, self._await(held))
@@ -163,6 +167,7 @@ class Handler(Generic[T]):
 
     def _work_in_thread(self, held: HeldTask) -> None:
         if held.begin():
+            capture.current.set(held.output)
             try:
                 self._run(held)
             except Exception as error:
@@ -213,6 +218,14 @@ class Handler(Generic[T]):
             held.cancelled.was_seen = True
             held.running.cancel()
 
+    def locate(self, held: HeldTask, error: Exception) -> None:
+        """Makes the function's current stack the error's traceback."""
+        held = held.batch_head or held
+        if held.running is not None:
+            error.__traceback__ = stacks.of_coroutine(held.running.get_coro(), self._loop_thread)
+        else:
+            error.__traceback__ = stacks.of_thread(held.thread_id)
+
     def ping_loop(self, answer: Callable[[], object]) -> None:
         """Calls `answer` once the application's event loop responds."""
         self.post(lambda: self.post_back(answer))
@@ -246,6 +259,11 @@ class Handler(Generic[T]):
                 # If the interpreter closed the coroutine, it might run indefinitely. A reference from a thread prevents
                 # that.
                 threading.Thread(target=_hold, args=(held.running,), name="corndogs-left", daemon=True).start()
+
+
+def _call_in_thread(held: HeldTask, call: Callable[[], object]) -> None:
+    held.thread_id = threading.get_ident()
+    call()
 
 
 def _hold(_: object) -> None:

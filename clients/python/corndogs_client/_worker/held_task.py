@@ -14,6 +14,8 @@ from .._protocol import cost_units, wire
 from .._runtime import event_loops
 from .._runtime.cancellation import Cancellation
 from .._steps.journal import Attempt, Journal
+from .._task_logs.capture import Sink
+from .._task_logs.sender import TaskLog
 from ..codec import Codec
 from ..model import Progress, Task
 from .policy import BatchPolicy, Policy
@@ -67,6 +69,12 @@ class HeldTask:
     saved_at = 0.0
     """When its latest step was saved, which restarts the time limit."""
     latest_progress: Progress | None = None
+    log: TaskLog | None = None
+    output: Sink | None = None
+    """Receives what its function logs and prints."""
+    thread_id = 0
+    batch_head: "HeldTask | None" = None
+    """The first task of its batch, which knows the function's thread or coroutine."""
     forward_notices: Callable[[], None] | None = None
     """Passes the effect of `notify` to the process that runs its function."""
     ended = 0.0
@@ -176,6 +184,8 @@ class HeldTask:
         """Ends the work with the operation to send, or with None to release the task. Only the first call counts."""
         if not is_running and not self.ended:
             self.ended = event_loops.now()
+            if self.log is not None:
+                self.log.close()
             if self.end_event is not None:
                 self.end_event.set()
             if self.is_abandoned:
@@ -183,6 +193,10 @@ class HeldTask:
         if self.state not in _ENDED:
             self.state, self.is_abandoned = State.REPORTING, is_running
             self._owner.ended(self, how)
+
+    def end_log(self, is_completed: bool) -> None:
+        if self.log is not None:
+            self.log.end(is_completed)
 
     def drop_stale_guard(self, act: pb.WorkAct) -> bool:
         """Makes a completion depend only on its attempt once a timeout may have changed the task's state."""

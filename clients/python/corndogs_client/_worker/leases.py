@@ -15,6 +15,7 @@ from .._proto import corndogs_pb2 as pb
 from .._protocol import wire
 from .._runtime import event_loops, logs
 from .._steps.journal import Journal, Store
+from .._task_logs.sender import Sender
 from ..client import Client
 from ..job import Retry
 from ..messaging import load_steps
@@ -60,6 +61,9 @@ class Runner(Protocol):
     def cancel(self, held: HeldTask) -> None:
         """Asks a task's function to stop."""
 
+    def locate(self, held: HeldTask, error: Exception) -> None:
+        """Adds the function's current stack to the error, or later to `held.timeout_failure`."""
+
     def abandon(self, held: HeldTask) -> None:
         """Ends a task whose function has not stopped when asked."""
 
@@ -78,7 +82,9 @@ class Leases:
         prefetch: Prefetch,
         handler: Handler[Any],
         max_abandoned: int | None,
+        log_sender: Sender | None = None,
     ) -> None:
+        self.log_sender = log_sender
         self.runner: Runner = handler
         self.slots = Slots(concurrency, 0 if prefetch == "auto" else prefetch, self._run)
         self.session = Session(client._nodes, claim, self, concurrency, prefetch)
@@ -273,6 +279,9 @@ class Leases:
             held.state, held.since = State.STARTING, now
             if self.is_stopping or now > held.start_by:
                 held.withdraw()
+            elif self.log_sender is not None and held.batch is None:
+                held.log = self.log_sender.open(held.task.uuid, held.task.attempt)
+                held.output = held.log.write if held.log else None
         try:
             if tasks := [held for held in tasks if held.state is State.STARTING]:
                 self.runner.start(tasks)
@@ -307,6 +316,7 @@ class Leases:
         if sent.exception() or (answer := sent.result()) is None or answer.code or answer.warnings:
             self._spawn(self._finish(held, act, sent))
         else:
+            held.end_log(is_completed=True)
             self._forget(held)
 
     async def _finish(self, held: HeldTask, act: pb.WorkAct | None, sent: Response | None = None) -> None:
@@ -331,6 +341,7 @@ class Leases:
         if is_unreported and not held.is_suspending and held.timeout_report is None:
             self._follow(held)
         held.is_forgotten = True
+        held.end_log(is_completed=False)
         self._reports.forget(held)
         self.slots.remove(held)
         self.session.notify_free()
@@ -372,9 +383,10 @@ class Leases:
     def _check_time_limit(self, held: HeldTask, now: float) -> None:
         limit = held.policy.time_limit
         if held.timeout_failure is None and held.lease is not Lease.SETTLED and held.is_overdue(now):
-            held.timeout_failure = outcomes.failed(
-                held, TimeoutError(f"the attempt exceeded its time limit of {limit}")
-            )
+            error = TimeoutError(f"the attempt exceeded its time limit of {limit}")
+            self.runner.locate(held, error)
+            held.timeout_failure = outcomes.failed(held, error)
+            held.end_log(is_completed=False)
             # After an outage, the server has kept a lease that has expired here.
             may_be_held = not held.is_lost or (held.lease is Lease.EXPIRED and held.message.reports_handler)
             if not self.runner.can_kill and may_be_held:

@@ -52,6 +52,8 @@ class Link:
             self.ended.set()
             return
         self.leases.checked_at, self._has_started = event_loops.now(), True
+        if self.leases.log_sender is not None:
+            self.leases.log_sender.start()
         monitoring = asyncio.create_task(self._monitor())
         streaming = asyncio.create_task(self._stream.run())
         try:
@@ -68,6 +70,8 @@ class Link:
             self.leases.runner.close()
             if self.close_processes is not None:
                 await self.close_processes()
+            if self.leases.log_sender is not None:
+                await self.leases.log_sender.stop()
             await logs.Log.written()
             self.ended.set()
 

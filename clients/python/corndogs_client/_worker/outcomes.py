@@ -153,7 +153,7 @@ class Failure:
         # These three say nothing about the cause, so their failures are grouped by message.
         cause = why.__cause__ if isinstance(why, Retry | Dead | Rejected) else why
         if cause is not None:
-            self._request.error_details.CopyFrom(error_details.of(_trim_traceback(cause)))
+            self._request.error_details.CopyFrom(details_of(cause))
         elif isinstance(why, Retry):
             # Tells the server that nothing is wrong, so that polling causes no notification.
             self._request.error_details.error_type = "Retry"
@@ -174,6 +174,10 @@ class Failure:
         if request.pause_limits and not request.HasField("fallback_backoff"):
             request.retry_after = request.retry_after or 1
         return pb.WorkAct(fail=request)
+
+
+def details_of(error: BaseException) -> pb.ErrorDetails:
+    return error_details.of(_trim_traceback(error))
 
 
 def _is_step_error(error: BaseException) -> bool:

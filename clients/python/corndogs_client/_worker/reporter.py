@@ -2,9 +2,11 @@
 
 import asyncio
 import random
+from contextlib import suppress
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
+from .._protocol import wire
 from .._runtime import event_loops, logs
 from .._runtime.event_loops import wait_first
 from .._runtime.log_throttle import LogThrottle
@@ -19,6 +21,8 @@ log = logs.logger()
 _FIRST_PAUSE_S = 0.05
 _MAX_PAUSE_S = 2.0
 _REMIND_S = 60.0
+# How long the last progress may delay a failure, if they cannot share a message.
+_PROGRESS_S = 2.0
 
 
 def is_permanent(error: errors.CorndogsError) -> bool:
@@ -71,6 +75,19 @@ class Reporter:
             return True
         return False
 
+    async def _send_last_progress(self, held: HeldTask) -> None:
+        if (progress := held.latest_progress) is None:
+            return
+        act, stream = pb.WorkAct(extend=wire.progress_request(held.task, progress)), self._session.stream
+        # With this flag, as in the periodic reports, the server keeps the progress only in memory.
+        act.extend.only_progress, held.progress = False, None
+        if stream.closed:
+            with suppress(errors.CorndogsError):
+                await self._session.send(held, act, _PROGRESS_S)
+        else:
+            sent = stream.act(held, act, self._session.server.nodes.retry_for_s)
+            sent.add_done_callback(asyncio.Future.exception)
+
     async def report(self, held: HeldTask, act: pb.WorkAct | None, sent: Response | None = None) -> None:
         """Reports a task's outcome. None releases the task."""
         name = held.task.uuid
@@ -84,8 +101,11 @@ class Reporter:
         request.used.update(held.used())
         held.describe(request.handler, held.handler_state)
 
+        if act.HasField("fail"):
+            await self._send_last_progress(held)
         try:
             answer = await self.deliver(held, act, sent)
+            held.end_log(is_completed=answer is not None and act.HasField("complete"))
             if not answer and not act.HasField("release"):
                 log.warning("task %s: no longer exists; abandoning the attempt", name)
             elif answer and held.policy.on_dead and act.HasField("fail"):

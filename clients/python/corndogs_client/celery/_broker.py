@@ -26,7 +26,7 @@ log = logging.getLogger("corndogs_client")
 _RETRY_FOR_S = 15
 _MAX_QUEUES = 100
 _PURGE_TASKS = 10_000
-_OPTIONS = ("lease", "queue_weights", "lowest_priority_first", "priority_steps", "queue_order_strategy")
+_OPTIONS = ("lease", "logs", "queue_weights", "lowest_priority_first", "priority_steps", "queue_order_strategy")
 _KOMBU_OPTIONS = (
     "max_retries",
     "interval_start",

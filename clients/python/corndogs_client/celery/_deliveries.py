@@ -359,6 +359,9 @@ class Deliveries:
         if not held.is_lost:
             self.abandon(held)
 
+    def locate(self, held: HeldTask, error: Exception) -> None:
+        """Celery enforces its own time limits."""
+
     def abandon(self, held: HeldTask) -> None:
         if delivery := self.delivered.pop(held, None):
             delivery.lose()

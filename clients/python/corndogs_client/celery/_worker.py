@@ -14,7 +14,7 @@ from celery.utils.imports import symbol_by_name
 from celery.worker import consumer, control, state
 
 from .. import errors
-from . import _attempts, _revocations
+from . import _attempts, _logs, _revocations
 from ._broadcasts import EventSender
 from ._cancellations import Cancellations
 from ._deliveries import MAX_PREFETCH, Capacity, Delivery
@@ -27,6 +27,11 @@ _DEFAULT_STRATEGY = "celery.worker.strategy:default"
 
 def install(app: Any) -> None:
     """Must be called before the worker creates its consumer."""
+    try:
+        _logs.mode(app)
+    except ValueError as error:
+        # Celery would only log an Exception, and start the worker.
+        raise SystemExit(f"error: {error}") from None
     for step in (consumer.Mingle, consumer.Gossip):
         step.compatible_transports = {*step.compatible_transports, "corndogs"}
     app.steps["consumer"].add(Corndogs)
@@ -48,6 +53,7 @@ class Corndogs(bootsteps.StartStopStep):
             update_strategies()
 
         c.update_strategies = update
+        c.corndogs_logs = _logs.mode(c.app)
         self._cancellations: Cancellations | None = None
         c.pool.apply_async = functools.partial(_apply, c, c.pool.apply_async)
         # Celery cancels its consumer only after a soft shutdown's wait, or after the solo pool's task.
@@ -107,8 +113,11 @@ def _apply(
     time_limit = (options.get("timeout") or c.controller.time_limit) if has_limits else None
     queues = tuple(request.message.channel.queues)
     context = target, delivery.lineage, delivery.number, request._ticket, time_limit, queues
-    run = _guarded(c.pool, functools.partial(_attempts.run, *context))
-    return apply(run, args, *more, **{**options, "callback": on_return})
+    run = functools.partial(_attempts.run, *context)
+    if c.corndogs_logs != "off":
+        attempt = request.message.channel.connection.endpoint, delivery.task.uuid, delivery.task.attempt
+        run = functools.partial(_logs.run, c.corndogs_logs, *attempt, delivery.number, run)
+    return apply(_guarded(c.pool, run), args, *more, **{**options, "callback": on_return})
 
 
 def _cancel_revoked(app: Any, endpoint: Endpoint, celery_ids: list[str]) -> None:

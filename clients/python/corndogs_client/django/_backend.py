@@ -19,7 +19,7 @@ from . import _framework, _registry, _results
 from ._transactions import after_commits
 
 _CONNECTION_OPTIONS = ("addresses", "token_file", "tls_ca", "retry_for")
-_OPTIONS = (*_CONNECTION_OPTIONS, "retry_exceptions", "max_attempts", "backoff", "time_limit", "imports")
+_OPTIONS = (*_CONNECTION_OPTIONS, "retry_exceptions", "max_attempts", "backoff", "time_limit", "imports", "logs")
 
 _apps: dict[str, App] = {}
 """By connection options. Django creates a backend for each thread, and under ASGI for each request."""

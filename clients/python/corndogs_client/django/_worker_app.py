@@ -24,7 +24,7 @@ class WorkerApp(App):
     """An app with one function, which runs any of the project's tasks."""
 
     def __init__(self, backend: Backend) -> None:
-        super().__init__(backend.alias, time_limit=backend.options.get("time_limit"), **backend._connection)
+        super().__init__(backend.alias, **backend._select("time_limit", "logs"), **backend._connection)
         _registry.discover(backend.options.get("imports", ()))
         declared = {each.queue_name for each in _registry.definitions.values() if each.backend == backend.alias}
         for queue in backend.queues or declared or ["default"]:

@@ -1,6 +1,7 @@
 """The Celery application of these tests."""
 
 import json
+import logging
 import os
 import sys
 import time
@@ -9,6 +10,7 @@ from pathlib import Path
 
 from celery import Celery, Task, chord, signals
 from celery.exceptions import Ignore, Reject, SoftTimeLimitExceeded
+from celery.utils.log import get_task_logger
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
@@ -310,3 +312,24 @@ with suppress(ImportError):
             os._exit(1)
         for request in requests:
             app.backend.mark_as_done(request.id, "done")
+
+
+@app.task(name="talk")
+def talk(ending):
+    print("row", 7, "hunter2")
+    get_task_logger("talk").warning("from the task logger")
+    logging.getLogger("shop").warning("password hunter2")
+    if ending == "raise":
+        raise KeyError("sold out")
+    while ending and not os.path.exists(ending):
+        time.sleep(0.01)
+
+
+@signals.after_setup_logger.connect
+def redact_secrets(logger, **_):
+    def redact(record):
+        record.msg = record.msg.replace("hunter2", "***") if isinstance(record.msg, str) else record.msg
+        return True
+
+    for handler in logger.handlers:
+        handler.addFilter(redact)

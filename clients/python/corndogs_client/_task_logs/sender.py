@@ -1,0 +1,218 @@
+"""Sends the changed pages of a process's task logs in the background, with one call in flight."""
+
+import _thread
+import asyncio
+import contextvars
+import os
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
+from typing import NamedTuple
+
+from .. import errors
+from .._proto import logs_pb2 as pb
+from .._runtime import logs
+from .._runtime.event_loops import now
+from .._runtime.log_throttle import LogThrottle
+from .._status import Code
+from .._transport.nodes import Nodes
+from .attempt_log import AttemptLog, Outcome, Page, Source
+
+log = logs.logger()
+
+MODES = ("off", "failed", "all")
+_INTERVAL_S = 1.0
+# Concurrent failures share a call.
+_AFTER_FAILURE_S = 0.01
+_CALL_S = 6.0
+_EXIT_S = 1.0
+_PAUSE_S = 60.0
+_REMIND_S = 300.0
+_MAX_UNSENT_BYTES = 8 << 20
+# Bounds the logs that consist of only a gap or a deletion.
+_MAX_UNSENT_LOGS = 20_000
+# One more log, of 16 pages, still fits into 256 KiB and 1,000 writes.
+_FULL_CALL_BYTES = 190 << 10
+_FULL_CALL_WRITES = 980
+# The size of a write without its text.
+_WRITE_BYTES = 80
+
+_Write = tuple[AttemptLog, Page | None, pb.TaskLogWrite]
+
+
+def mode_of(option: object, name: str = "logs") -> str:
+    """Validates the option, which defaults to the environment variable."""
+    if option is None:
+        name, option = "CORNDOGS_TASK_LOGS", os.environ.get("CORNDOGS_TASK_LOGS") or "off"
+    if not isinstance(option, str) or option.lower() not in MODES:
+        raise ValueError(f'{name}: must be "off", "failed" or "all", got {option!r}')
+    return option.lower()
+
+
+class TaskLog(NamedTuple):
+    """A worker's handle on one attempt's log. Thread-safe."""
+
+    sender: "Sender"
+    attempt: AttemptLog
+
+    def write(self, source: Source, text: str) -> None:
+        self.sender.write(self.attempt, source, text)
+
+    def end(self, is_completed: bool) -> None:
+        """Records the attempt's outcome. An abandoned handler may continue to write, and may even complete later."""
+        self.sender.end(self.attempt, is_completed)
+
+    def close(self) -> None:
+        """Ignores further text: a thread that outlives its handler may go on to work for other tasks."""
+        self.attempt.is_closed = True
+
+
+class Sender:
+    """`start` and `stop` run in the event loop that `post` reaches. The other methods are thread-safe."""
+
+    def __init__(self, nodes: Nodes, mode: str, post: Callable[[Callable[[], object]], None]) -> None:
+        self._nodes, self._keeps_all, self._post = nodes, mode == "all", post
+        self._pid = os.getpid()
+        # gevent doesn't replace this one.
+        self._lock = _thread.RLock()
+        self._unsent: dict[AttemptLog, int] = {}
+        """With the size of each, oldest first."""
+        self._unsent_bytes = 0
+        self._paused_until = 0.0
+        self._wake = asyncio.Event()
+        self._is_stopping = False
+        self._unsupported_notice, self._error_notice = LogThrottle(float("inf")), LogThrottle(_REMIND_S)
+
+    def open(self, uuid: str, attempt: int) -> "TaskLog | None":
+        """Returns None while the server doesn't support task logs."""
+        return TaskLog(self, AttemptLog(uuid, attempt)) if now() >= self._paused_until else None
+
+    def write(self, attempt: AttemptLog, source: Source, text: str) -> None:
+        # In a forked child, the lock may be held indefinitely.
+        if os.getpid() == self._pid:
+            with self._lock:
+                if not attempt.is_closed:
+                    attempt.write(source, text)
+                    self._track(attempt)
+
+    def end(self, attempt: AttemptLog, is_completed: bool) -> None:
+        with self._lock:
+            if attempt.outcome is Outcome.COMPLETED:
+                return
+            attempt.outcome = Outcome.COMPLETED if is_completed else Outcome.FAILED
+            attempt.end_lines()
+            if is_completed and not self._keeps_all:
+                attempt.is_closed, attempt.is_discarded = True, attempt.was_sent
+                attempt.pages, attempt.size = [], 0
+            self._update(attempt)
+        if not is_completed:
+            self._post(self._wake.set)
+
+    def _update(self, attempt: AttemptLog) -> None:
+        if attempt.is_discarded or attempt.open_lines or attempt.unsent_pages():
+            self._track(attempt)
+        else:
+            self._unsent_bytes -= self._unsent.pop(attempt, 0)
+
+    def _track(self, attempt: AttemptLog) -> None:
+        self._unsent_bytes += attempt.size - self._unsent.get(attempt, 0)
+        self._unsent[attempt] = attempt.size
+        if self._unsent_bytes > _MAX_UNSENT_BYTES or len(self._unsent) > _MAX_UNSENT_LOGS:
+            self._evict()
+
+    def _evict(self) -> None:
+        """Frees an eighth, so that few writes pay for the sort."""
+        for attempt in sorted(self._unsent, key=lambda each: each.outcome is not Outcome.COMPLETED):
+            is_crowded = len(self._unsent) > _MAX_UNSENT_LOGS * 7 // 8
+            if not is_crowded and self._unsent_bytes <= _MAX_UNSENT_BYTES * 7 // 8:
+                return
+            attempt.drop_text()
+            self._unsent_bytes -= self._unsent[attempt]
+            self._unsent[attempt] = 0
+            if is_crowded:
+                del self._unsent[attempt]
+
+    def start(self) -> None:
+        self._task = contextvars.Context().run(asyncio.create_task, self._run())
+
+    async def stop(self) -> None:
+        """Sends the remaining pages, for at most a second."""
+        self._is_stopping = True
+        self._wake.set()
+        await asyncio.wait([self._task], timeout=_EXIT_S if self._unsent and now() >= self._paused_until else 0)
+        self._task.cancel()
+
+    async def _run(self) -> None:
+        due = now() + _INTERVAL_S
+        is_accepted = True
+        while not self._is_stopping:
+            with suppress(asyncio.TimeoutError):
+                await asyncio.wait_for(self._wake.wait(), max(due - now(), 0))
+            await asyncio.sleep(_AFTER_FAILURE_S)
+            self._wake.clear()
+            if now() >= due:
+                due = now() + _INTERVAL_S
+                is_accepted = await self.send()
+            elif is_accepted:
+                is_accepted = await self.send(only_failed=True)
+        await self.send()
+
+    async def send(self, only_failed: bool = False) -> bool:
+        """Sends each changed log once. Returns False if the server has not stored everything."""
+        if now() < self._paused_until:
+            return False
+        with self._lock:
+            wanted = [each for each in self._unsent if not only_failed or each.outcome is Outcome.FAILED]
+        # A log that has just been stored goes last, so that a flood doesn't starve the others.
+        queue = iter(sorted(wanted, key=lambda each: (each.outcome, each.stored_at, each.size)))
+        while writes := self._take(queue):
+            if not await self._call(writes):
+                return False
+        return True
+
+    def _take(self, queue: Iterator[AttemptLog]) -> list[_Write]:
+        writes: list[_Write] = []
+        size = 0
+        with self._lock:
+            for attempt in queue:
+                # A `print` consists of several writes.
+                attempt.end_lines(0 if self._is_stopping else _INTERVAL_S / 10)
+                write = partial(pb.TaskLogWrite, uuid=attempt.uuid, attempt=attempt.attempt)
+                if attempt.is_discarded:
+                    writes.append((attempt, None, write(discard=True)))
+                for page in attempt.unsent_pages():
+                    writes.append((attempt, page, write(text=page.data.decode(), page=page.number, offset=page.offset)))
+                    size += len(page.data)
+                    attempt.was_sent = True
+                if size + _WRITE_BYTES * len(writes) > _FULL_CALL_BYTES or len(writes) > _FULL_CALL_WRITES:
+                    break
+        return writes
+
+    async def _call(self, writes: list[_Write]) -> bool:
+        request = pb.WriteTaskLogsRequest(writes=[write for _, _, write in writes])
+        try:
+            response = await self._nodes.call(
+                "WriteTaskLogs", request, pb.WriteTaskLogsResponse, changes=False, retry_for_s=_CALL_S
+            )
+        except Exception as error:
+            self._report(error)
+            return False
+        dropped = set(response.dropped)
+        with self._lock:
+            for attempt, page, write in (each for index, each in enumerate(writes) if index not in dropped):
+                if page is None:
+                    attempt.is_discarded = False
+                else:
+                    page.stored_bytes = len(write.text.encode())
+                attempt.stored_at = now()
+                attempt.free_stored_pages()
+                self._update(attempt)
+        return not dropped
+
+    def _report(self, error: Exception) -> None:
+        if isinstance(error, errors.CorndogsError) and error._code in (Code.UNIMPLEMENTED, Code.FAILED_PRECONDITION):
+            self._paused_until = now() + _PAUSE_S
+            if self._unsupported_notice.is_due():
+                log.warning("task logs are not captured until all nodes of the server are upgraded: %s", error)
+        elif self._error_notice.is_due():
+            log.warning("cannot send task logs; retrying: %s", error)

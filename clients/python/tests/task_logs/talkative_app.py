@@ -1,0 +1,73 @@
+"""The app of the tests that run `corndogs-worker`."""
+
+import asyncio
+import ctypes
+import logging
+import os
+import signal
+import sys
+import threading
+import time
+from datetime import timedelta
+
+from corndogs_client import App, current_job
+
+LIMIT = timedelta(milliseconds=500)
+app = App(os.environ["QUEUE"])
+log = logging.getLogger("shop")
+
+
+@app.task
+def fail_after_progress() -> None:
+    for done in range(1, 8):
+        current_job().report(done, 10)
+    raise ValueError("row 7 is invalid")
+
+
+def wait_for_database() -> None:
+    while not current_job().cancelled:
+        time.sleep(0.01)
+
+
+async def await_database() -> None:
+    await asyncio.sleep(600)
+
+
+@app.task(time_limit=LIMIT)
+def hang() -> None:
+    wait_for_database()
+
+
+@app.task(time_limit=LIMIT)
+async def hang_in_await() -> None:
+    await await_database()
+
+
+@app.task(time_limit=LIMIT)
+async def block_event_loop() -> None:
+    wait_for_database()
+
+
+@app.batch(size=2, linger=timedelta(0), time_limit=LIMIT)
+def hang_in_batch(items: list[dict[str, int]]) -> None:
+    wait_for_database()
+
+
+@app.task(time_limit=LIMIT)
+def hold_gil() -> None:
+    while True:
+        ctypes.PyDLL(None).sleep(600)
+
+
+@app.task
+def talk(how: str) -> None:
+    print("row", 7)
+    print("a warning", file=sys.stderr)
+    log.debug("too detailed")
+    helper = threading.Thread(target=log.info, args=["from a %s", "thread"])
+    helper.start()
+    helper.join()
+    print("last words", end="")
+    if how == "crash":
+        os.kill(os.getpid(), signal.SIGKILL)
+    raise ValueError("no such customer")

@@ -1,0 +1,64 @@
+"""The format and the bounds of one attempt's log."""
+
+import re
+from datetime import datetime, timezone
+
+import pytest
+
+from corndogs_client._task_logs.attempt_log import AttemptLog
+
+STDOUT, STDERR = (1, 0), (2, 0)
+STAMP = re.compile(r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z ", re.MULTILINE)
+
+
+@pytest.fixture
+def log() -> AttemptLog:
+    return AttemptLog("uuid", 1)
+
+
+def text(log: AttemptLog) -> str:
+    return STAMP.sub("@", "".join(page.data.decode() for page in log.pages))
+
+
+def test_record_has_one_utc_timestamp_and_its_level(log: AttemptLog) -> None:
+    before = datetime.now(timezone.utc).replace(microsecond=0)
+    log.write("ERROR", "failed\nTraceback")
+    assert text(log) == "@ERROR failed\nTraceback\n"
+    assert before <= datetime.fromisoformat(log.pages[0].data[:23].decode() + "+00:00") <= datetime.now(timezone.utc)
+
+
+def test_pieces_of_a_line_are_joined_for_each_stream(log: AttemptLog) -> None:
+    for source, piece in [(STDOUT, "a"), (STDERR, "x"), (STDOUT, "b\n\nc"), (STDERR, "y\n")]:
+        log.write(source, piece)
+    log.end_lines()
+    assert text(log) == "@ab\n@\n@xy\n@c\n"
+
+
+def test_surrogates_become_replacement_characters(log: AttemptLog) -> None:
+    log.write("INFO", b"a\xffb".decode(errors="surrogateescape"))
+    assert text(log) == "@INFO a\ufffdb\n"
+
+
+@pytest.mark.parametrize("character", "xé😀")
+def test_endless_line_is_truncated_visibly(log: AttemptLog, character: str) -> None:
+    for _ in range(1000):
+        log.write(STDOUT, character * 1000)
+    assert sum(len(line) for _, line in log.open_lines.values()) <= 4096
+    log.write(STDOUT, "\nnext\n")
+    assert re.fullmatch(f"@{character}{{1000,}} \\[truncated]\n@next\n", text(log))
+    assert all(len(page.data) <= 4096 for page in log.pages)
+
+
+def test_long_record_is_split_at_lines(log: AttemptLog) -> None:
+    record = "\n".join(f"frame {number}" for number in range(2000))
+    log.write("ERROR", record)
+    assert text(log) == f"@ERROR {record}\n"
+    assert all(len(page.data) <= 4096 and page.data.endswith(b"\n") for page in log.pages)
+
+
+def test_flood_keeps_the_first_page_and_the_newest_15(log: AttemptLog) -> None:
+    # With its timestamp, each line has 1 KiB.
+    for number in range(400):
+        log.write(STDOUT, f"{number:998}\n")
+    assert [(page.number, page.offset) for page in log.pages] == [(n, 4096 * n) for n in (0, *range(85, 100))]
+    assert text(log).replace("@", " ").split() == [str(number) for number in (*range(4), *range(340, 400))]

@@ -1,0 +1,43 @@
+"""Without any option, a failure shows how far its attempt got, and where it hung."""
+
+from collections.abc import Iterator
+
+import pytest
+from harness import Trial
+from servers import Server
+from talkative import PROCESSES, functions_in, run_until_dead, worker
+
+
+@pytest.fixture(scope="module", params=[(), PROCESSES], ids=["threads", "processes"])
+def trial(request: pytest.FixtureRequest, shared_server: Server) -> Iterator[Trial]:
+    with worker(shared_server, *request.param) as started:
+        yield started
+
+
+def test_failure_carries_the_last_progress(trial: Trial) -> None:
+    _, found = run_until_dead(trial, "fail_after_progress")
+    assert found["task"].get("progress") == {"done": "7", "total": "10"}
+
+
+@pytest.mark.parametrize(
+    ("function", "callee"),
+    [
+        ("hang", "wait_for_database"),
+        ("hang_in_await", "await_database"),
+        ("block_event_loop", "wait_for_database"),
+        ("hang_in_batch", "wait_for_database"),
+    ],
+)
+def test_time_limit_reports_the_handlers_stack(trial: Trial, function: str, callee: str) -> None:
+    _, found = run_until_dead(trial, function)
+    details = found["errorDetails"]
+    assert functions_in(details["stackTrace"]) == [function, callee]
+    assert "exceeded its time limit" in details["stackTrace"]
+    assert (details["errorType"], details["location"]) == ("TimeoutError", f"talkative_app.py in {callee}")
+
+
+@pytest.mark.slow
+def test_time_limit_reports_the_stack_of_a_process_that_holds_the_gil(shared_server: Server) -> None:
+    with worker(shared_server, *PROCESSES) as trial:
+        _, found = run_until_dead(trial, "hold_gil")
+    assert functions_in(found["errorDetails"]["stackTrace"]) == ["hold_gil"]

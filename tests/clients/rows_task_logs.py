@@ -1,0 +1,113 @@
+"""Rows of the contract about what an attempt has logged, and how far it got."""
+
+import re
+import signal
+
+import grpc
+from features import needs
+from gate import Gate
+from harness import Adapter, Trial, until
+from rows_tasks import STAY, WAIT
+
+FAIL = {"do": "fail", "text": "it failed", "cause": "a cause"}
+needs_logs = needs("task_logs", "task_log_calls")
+
+
+def log(text: str, times: int = 1) -> dict[str, object]:
+    return {"do": "log", "text": text, "times": times}
+
+
+def logging_worker(trial: Trial, mode: str, gate: Gate | None = None, **options: int) -> Adapter:
+    return trial.worker(gate and gate.address, variables={"CORNDOGS_TASK_LOGS": mode}, **options)
+
+
+def lines(text: str, prefix: str) -> list[str]:
+    """Returns the lines of `log` steps, after their timestamps and optional levels."""
+    return re.findall(rf"^\d{{4}}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{{3}}Z (?:[A-Z]+ )?({prefix}.* \d+)$", text, re.MULTILINE)
+
+
+@needs("last_progress")
+def row_103_a_failure_carries_the_last_progress(trial: Trial) -> None:
+    trial.worker()
+    uuid = trial.submit({"do": "report", "times": 7, "s": 0}, FAIL, maxAttempts=1)
+    assert trial.ends(uuid, "dead")["task"].get("progress") == {"done": "7", "total": "7", "text": "rows"}
+
+
+@needs_logs
+def row_104_no_log_is_sent_by_default(trial: Trial) -> None:
+    gate = trial.gate()
+    worker = trial.worker(gate.address)
+    trial.ends(trial.submit(log("line"), FAIL, maxAttempts=1), "dead")
+    worker.process.send_signal(signal.SIGTERM)
+    assert (worker.ended(), gate.of("WriteTaskLogs")) == (0, [])
+
+
+@needs_logs
+def row_104_concurrent_attempts_have_their_own_logs_until_the_exit(trial: Trial) -> None:
+    worker = logging_worker(trial, "ALL", concurrency=10)
+    uuids = [trial.submit(WAIT, log(f"line of task {number},", 20)) for number in range(10)]
+    until(lambda: len(worker.of("begun")) == 10, "all handlers")
+    worker.do("go")
+    for uuid in uuids:
+        trial.ends(uuid)
+    worker.process.send_signal(signal.SIGTERM)
+    for number, uuid in enumerate(uuids):
+        assert lines(trial.await_log(uuid, ", 19\n"), "line") == [f"line of task {number}, {line}" for line in range(20)]
+    assert "line of task 0, 0" in worker.log()
+
+
+@needs_logs
+def row_104_failed_mode_shows_a_running_attempt_and_discards_it_on_completion(trial: Trial) -> None:
+    worker = logging_worker(trial, "failed")
+    uuid = trial.submit(log("line"), {"do": "fail_first", "times": 1}, WAIT)
+    trial.await_log(uuid, "line 0", attempt=2)
+    worker.do("go")
+    until(lambda: not trial.log(uuid, attempt=2), "the deletion of the log")
+    assert lines(trial.await_log(uuid, "line 0", attempt=1), "line") == ["line 0"]
+
+
+@needs_logs
+def row_104_a_handler_logs_after_its_attempt_has_ended(trial: Trial) -> None:
+    worker = logging_worker(trial, "failed")
+    uuid = trial.submit(log("line before"), STAY, log("line after"))
+    worker.wait("begun", uuid)
+    trial.take_away(uuid)
+    worker.wait("cancelled", uuid)
+    worker.do("go")
+    assert lines(trial.await_log(uuid, "after", attempt=1), "line") == ["line before 0", "line after 0"]
+
+
+@needs_logs
+def row_105_a_flood_keeps_its_start_and_its_end(trial: Trial) -> None:
+    logging_worker(trial, "failed")
+    uuid = trial.submit(log("line " + "x" * 900, 200), log("y" * 5000), log("last line"), FAIL, maxAttempts=1)
+    text = until(lambda: "last line" in (text := trial.log(uuid)) and text.count("omitted]") == 1 and text, "the log")
+    assert 50_000 < len(text) < 66_000
+    numbers = [int(line.split()[-1]) for line in lines(text, "line")]
+    assert (numbers[0], numbers[-1]) == (0, 199)
+    assert re.search("y{4000} ?.*truncated", text)
+
+
+@needs_logs
+def row_105_no_outcome_waits_for_a_log_which_is_sent_again(trial: Trial) -> None:
+    gate = trial.gate()
+    gate.refuse = lambda call: grpc.StatusCode.PERMISSION_DENIED if call.method == "WriteTaskLogs" else None
+    logging_worker(trial, "all", gate)
+    uuid = trial.submit(log("line"))
+    trial.ends(uuid)
+    until(lambda: gate.of("WriteTaskLogs"), "a call")
+    gate.refuse = lambda call: None
+    trial.await_log(uuid, "line 0")
+    assert not any(call.key for call in gate.of("WriteTaskLogs"))
+
+
+@needs("task_logs")
+def row_105_an_earlier_server_causes_one_warning_and_changes_no_outcome(trial: Trial) -> None:
+    gate = trial.gate()
+    gate.refuse = lambda call: grpc.StatusCode.UNIMPLEMENTED if call.method == "WriteTaskLogs" else None
+    worker = logging_worker(trial, "all", gate)
+    for _ in range(3):
+        trial.ends(trial.submit(log("line"), FAIL, maxAttempts=1), "dead")
+        worker.logs("task logs")
+    trial.ends(trial.submit(log("line")))
+    assert worker.log().count("task logs") == 1
