@@ -197,7 +197,7 @@ mod tests {
             ("queue stats", "stats queues"),
             ("stats mail", "stats queues -q mail"),
             ("task promote UUID", "task run-now UUID"),
-            ("task logs UUID", "task history UUID --as-logs"),
+            ("task log UUID", "task logs UUID"),
             ("dead retry UUID", "task requeue UUID --only-dead"),
             ("dead delete UUID", "task cancel UUID --state dead"),
             (
@@ -228,7 +228,7 @@ mod tests {
             ("pause mail", "corndogs queue pause mail"),
             ("resume mail", "corndogs queue resume mail"),
             ("search 4711", "corndogs task search 4711"),
-            ("logs UUID", "corndogs task history"),
+            ("logs UUID", "corndogs task logs"),
             ("task move UUID", "task update UUID --move-to"),
             ("reschedule UUID", "task update UUID --reschedule"),
             ("task UUID", "corndogs task get 019"),

@@ -32,39 +32,37 @@ const MAX_NOTES: usize = 5;
 
 /// Show a task's attempts, errors and other events
 ///
-/// Corndogs stores no logs: a handler's output goes to the log of the worker that is shown here.
+/// For the output of its handlers, use `corndogs task logs`.
 #[derive(Debug, Args)]
 pub struct GetTaskHistory {
     #[command(flatten)]
     task: TaskLookup,
-    /// Set if the command was spelled `task logs`.
-    #[arg(long, hide = true)]
-    as_logs: bool,
     #[command(flatten)]
     client: ClientFlags,
 }
 
 impl GetTaskHistory {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        let request = GetTaskHistoryRequest {
-            uuid: self.task.find(&self.client).await?,
-        };
-        let response = self
-            .client
-            .read(request, TaskService::get_task_history)
-            .await?;
+        let uuid = self.task.find(&self.client).await?;
+        let response = fetch_history(&self.client, &uuid).await?;
         let answer = self.client.render(&response, format_history)?;
         Ok(if response.transitions.is_empty() {
             answer.with_failure("task not found")
-        } else if self.as_logs {
-            answer.with_note("Corndogs stores no logs, so this is the task's history; its output is in the logs of its workers")
         } else {
             answer
         })
     }
 }
 
-fn format_history(response: &GetTaskHistoryResponse) -> String {
+pub async fn fetch_history(
+    client: &ClientFlags,
+    uuid: &str,
+) -> Result<GetTaskHistoryResponse, CommandError> {
+    let request = GetTaskHistoryRequest { uuid: uuid.into() };
+    client.read(request, TaskService::get_task_history).await
+}
+
+pub fn format_history(response: &GetTaskHistoryResponse) -> String {
     let titles = [
         "time", "kind", "from", "to", "attempt", "run_time", "worker", "operator", "error",
     ];

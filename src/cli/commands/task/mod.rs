@@ -7,6 +7,7 @@ pub mod bulk_operation;
 pub mod celery;
 pub mod claimed_task;
 pub mod list_and_history;
+mod logs;
 mod lookup;
 mod messages;
 pub mod no_op_reasons;
@@ -38,6 +39,7 @@ verbs! {
         Rerun(rerun::RerunTask),
         Cancel(claimed_task::CancelTask),
         History(list_and_history::GetTaskHistory),
+        Logs(logs::GetTaskLogs),
         Parts(parts::GetParts),
         Steps(steps::ListSteps),
         Value(messages::GetValue),

@@ -11,6 +11,7 @@ use tonic::{Code, Status};
 
 use super::handler::stderr::failure_message;
 use super::handler::{Interrupt, failure, log};
+use super::logs::{SharedLog, TaskLogs};
 use super::reports::{self, RECEIPT_DELAY, report};
 use crate::clock;
 use crate::proto::v1alpha1::work_act::Act;
@@ -47,6 +48,7 @@ struct Lease {
     /// When to report a start that was not confirmed.
     receipt_at: Option<Duration>,
     began_at: Option<Duration>,
+    log: Option<SharedLog>,
 }
 
 pub struct Operation {
@@ -66,6 +68,7 @@ pub struct Leases {
     last_id: i64,
     reports_stopping: bool,
     pub is_streaming: bool,
+    pub logs: Rc<TaskLogs>,
     pub completed: u64,
     pub failed: u64,
     pub untried: u64,
@@ -93,6 +96,7 @@ impl Leases {
             receipt_at: (state == State::Ready && task.reports_handler)
                 .then_some(now + RECEIPT_DELAY),
             began_at: None,
+            log: None,
             task: Rc::new(task),
             state,
             interrupt: None,
@@ -131,6 +135,7 @@ impl Leases {
             let (sender, interrupt) = oneshot::channel();
             (lease.state, lease.interrupt) = (State::Running, Some(sender));
             lease.began_at = Some(clock::monotonic());
+            lease.log = self.logs.open(&lease.task);
             (lease.task.clone(), interrupt)
         };
         let leases = self.held.values_mut();
@@ -142,7 +147,11 @@ impl Leases {
 
     /// Queues the operation that ends an attempt, unless its lease is lost. The server decides about finished work.
     pub fn finish(&mut self, task: &Rc<Task>, mut act: Act) {
-        let is_done = task.reports_handler && matches!(act, Act::Complete(_));
+        let has_succeeded = matches!(act, Act::Complete(_));
+        if let Some(log) = self.log_of(task) {
+            self.logs.end(log, has_succeeded);
+        }
+        let is_done = task.reports_handler && has_succeeded;
         match self.held.get_mut(&key(task)) {
             Some(lease) if lease.state != State::Lost || is_done => {
                 lease.state = State::Reporting;
@@ -151,6 +160,10 @@ impl Leases {
             }
             _ => self.forget(&key(task)),
         }
+    }
+
+    fn log_of(&self, task: &Task) -> Option<&SharedLog> {
+        self.held.get(&key(task))?.log.as_ref()
     }
 
     /// Drops a task without an outcome. The server may be holding its keys and limits for its handler.
@@ -272,7 +285,12 @@ impl Leases {
                 }
                 return self.renew(&task, (operation.send_at, now), answer.is_reserved);
             }
-            (Code::Ok, Act::Complete(_)) => self.completed += 1,
+            (Code::Ok, Act::Complete(_)) => {
+                self.completed += 1;
+                if let Some(log) = self.log_of(&task) {
+                    self.logs.complete(log);
+                }
+            }
             (Code::Ok, Act::Fail(fail)) if fail.not_tried => self.untried += 1,
             (Code::Ok, Act::Fail(_)) => self.failed += 1,
             (Code::Ok, _) => {}

@@ -3,6 +3,7 @@
 mod handler;
 mod leases;
 mod legacy;
+mod logs;
 mod reports;
 mod session;
 mod shutdown;
@@ -10,6 +11,7 @@ mod slots;
 mod worker;
 
 use std::ffi::OsString;
+use std::rc::Rc;
 use std::time::Duration;
 
 use clap::{Args, value_parser};
@@ -29,6 +31,7 @@ pub use handler::guard::{COMMAND as GUARD, GuardProcess};
 use handler::program::Program;
 use handler::push_flags::PushFlags;
 use leases::Leases;
+use logs::{LogMode, Sender, TaskLogs};
 use session::{CLAIM_WAIT, Session};
 use shutdown::StopSignals;
 
@@ -90,6 +93,11 @@ pub struct RunWorker {
     /// Time that a program has to exit after SIGTERM, before it receives SIGKILL.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10s")]
     grace: Duration,
+    /// Store the program's stderr, and its stdout unless that is the result, for `corndogs task logs` and the dashboard.
+    /// Both still reach the worker's own streams, through pipes, so a program may have to flush its stdout [default: the
+    /// environment variable CORNDOGS_TASK_LOGS, else off].
+    #[arg(long, value_name = "MODE", value_enum, ignore_case = true)]
+    logs: Option<LogMode>,
     /// Program to run, and its arguments.
     #[arg(
         value_name = "COMMAND",
@@ -125,13 +133,20 @@ impl RunWorker {
                 "a comma in -q is part of the queue's name; for several queues, repeat -q or use --queues a,b (for weights, use --queue-weight a=3)",
             );
         }
+        let logs = Rc::new(TaskLogs::new(self.log_mode()?));
         let signals = StopSignals::listen().await.map_err(|error| {
             CommandError::Failed(format!("cannot install signal handlers: {error}"))
         })?;
         make_output_nonblocking()?;
         let (claim, address) = (self.claim_request()?, self.client.addresses()?.join(","));
         let push = self.push.load(self.time_limit)?;
-        let session = Session::new(self.client, claim.clone(), self.jobs.into(), push.is_some())?;
+        let flags = Rc::new(self.client);
+        let session = Session::new(
+            flags.clone(),
+            claim.clone(),
+            self.jobs.into(),
+            push.is_some(),
+        )?;
         let queues: Vec<&str> = claim_queues(&claim).collect();
         print_note(&format!(
             "{} is waiting for tasks in {}",
@@ -148,14 +163,38 @@ impl RunWorker {
         if let Some(push) = push {
             worker::run(push, session, &mut leases, signals).await?;
         } else {
-            let program = Program::new(self.command, address, self.time_limit, self.grace);
-            worker::run(program, session, &mut leases, signals).await?;
+            let program = Program::new(
+                self.command,
+                address,
+                self.time_limit,
+                self.grace,
+                logs.clone(),
+            );
+            leases.logs = logs.clone();
+            let mut sender = Sender::new(logs, flags);
+            let result = tokio::select! {
+                result = worker::run(program, session, &mut leases, signals) => result,
+                never = sender.run() => match never {},
+            };
+            sender.flush().await;
+            result?;
             // Unlike a throttled request, such a program has exited with an error.
             leases.failed += leases.untried;
         }
         let (completed, failed) = (leases.completed, leases.failed);
         Ok(CommandOutput::from_text(String::new())
             .with_note(&format!("stopped: {completed} completed, {failed} failed")))
+    }
+
+    fn log_mode(&self) -> Result<LogMode, CommandError> {
+        match (self.logs, self.command.is_empty()) {
+            (Some(_), true) => Err(CommandError::Usage(
+                "--logs cannot be used with --post, because it captures only the output of a program".into(),
+            )),
+            (Some(mode), false) => Ok(mode),
+            (None, true) => Ok(LogMode::Off),
+            (None, false) => LogMode::from_env(),
+        }
     }
 
     fn claim_request(&self) -> Result<GetNextTaskRequest, CommandError> {

@@ -8,6 +8,7 @@ pub mod push;
 pub mod push_flags;
 mod report;
 pub mod stderr;
+mod streams;
 
 use std::convert::Infallible;
 

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::ffi::OsString;
 use std::io;
 use std::process::{ExitStatus, Stdio};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,11 +24,13 @@ use tokio::time::{sleep, timeout};
 use super::guard::GuardHandle;
 use super::orphans::{HandlerPids, RunningHandler};
 use super::report::{self, ReportDir, ReportFile};
-use super::{Handler, Interrupt, failure, log, release, stderr};
+use super::{Handler, Interrupt, failure, log, release, stderr, streams};
+use crate::cli::commands::work::logs::{SharedLog, TaskLogs};
 use crate::cli::connection::address::ADDRESS_ENV_VAR;
 use crate::cli::flags::task_ref::TaskRef;
 use crate::cli::flags::trace_context;
 use crate::cli::output::time_format::rfc3339;
+use crate::output::STDOUT;
 use crate::proto::v1alpha1::work_act::Act;
 use crate::proto::v1alpha1::{CompleteTaskRequest, FailTaskRequest, ReleaseTaskRequest, Task};
 
@@ -46,6 +49,7 @@ pub struct Program {
     started: HandlerPids,
     guarded: Arc<GuardHandle>,
     reports: ReportDir,
+    logs: Rc<TaskLogs>,
 }
 
 /// A running program.
@@ -61,6 +65,7 @@ struct Process {
     /// Collects the program's stdout, if it is to be the task's result.
     printed: Option<JoinHandle<Vec<u8>>>,
     report: ReportFile,
+    log: Option<SharedLog>,
 }
 
 impl Handler for Program {
@@ -75,7 +80,9 @@ impl Handler for Program {
             },
             Some(()) = OptionFuture::from(self.time_limit.map(sleep)) => {
                 process.terminate(self.grace).await;
-                ("the program exceeded its time limit".to_owned(), String::new())
+                process.drain_stderr().await;
+                let cause = "the program exceeded its time limit";
+                (cause.to_owned(), stderr::cause_with_tail(cause, &process.said.lock()))
             }
             _ = interrupt => {
                 // A worker that was paused can notice the end of the lease before that of the program.
@@ -88,7 +95,9 @@ impl Handler for Program {
             }
         };
 
-        log(task, &format!("attempt {} failed: {cause}", task.attempt));
+        let failed = format!("attempt {} failed: {cause}", task.attempt);
+        log(task, &failed);
+        process.log.iter().for_each(|log| log.lock().note(&failed));
         let report = process.read_report(task);
         Ok(Act::Fail(FailTaskRequest {
             retry_after: report.retry_after,
@@ -110,6 +119,7 @@ impl Program {
         address: String,
         time_limit: Option<Duration>,
         grace: Duration,
+        logs: Rc<TaskLogs>,
     ) -> Self {
         Self {
             words,
@@ -119,6 +129,7 @@ impl Program {
             started: HandlerPids::default(),
             guarded: Arc::default(),
             reports: ReportDir::new(),
+            logs,
         }
     }
 
@@ -137,7 +148,7 @@ impl Program {
     }
 
     fn spawn(&self, task: &Task) -> io::Result<Process> {
-        let report = self.reports.file_for(task);
+        let (report, log) = (self.reports.file_for(task), self.logs.find(task));
         let mut words = self.words.iter();
         let mut command = Command::new(words.next().ok_or(io::ErrorKind::InvalidInput)?);
         command
@@ -149,7 +160,7 @@ impl Program {
             .env(report::REPORT_ENV_VAR, report.path())
             .stdin(Stdio::piped())
             .stderr(Stdio::piped())
-            .stdout(match task.keep_result {
+            .stdout(match task.keep_result || log.is_some() {
                 true => Stdio::piped(),
                 false => Stdio::inherit(),
             })
@@ -177,7 +188,11 @@ impl Program {
         let listener = background::spawn(stderr::forward_and_capture(
             child.stderr.take(),
             Arc::clone(&said),
+            log.clone(),
         ));
+        if let Some(stdout) = child.stdout.take_if(|_| !task.keep_result) {
+            background::spawn(streams::forward(stdout, &STDOUT, log.clone(), |_| {}));
+        }
         let printed = child
             .stdout
             .take()
@@ -191,6 +206,7 @@ impl Program {
             listener,
             printed,
             report,
+            log,
         })
     }
 }
@@ -201,9 +217,15 @@ impl Process {
     async fn wait(&mut self) -> io::Result<ExitStatus> {
         let status = self.child.wait().await?;
         self.signal_group(Signal::KILL);
-        // A process that left the group may keep stderr open.
-        _ = timeout(OUTPUT_DRAIN_TIMEOUT, &mut self.listener).await;
+        self.drain_stderr().await;
         Ok(status)
+    }
+
+    async fn drain_stderr(&mut self) {
+        // A process that left the group may keep stderr open.
+        if !self.listener.is_finished() {
+            _ = timeout(OUTPUT_DRAIN_TIMEOUT, &mut self.listener).await;
+        }
     }
 
     /// Terminates the whole process group: with SIGTERM, then with SIGKILL after the grace period.

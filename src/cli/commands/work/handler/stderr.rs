@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tokio::io::AsyncReadExt;
 use tokio::process::ChildStderr;
 
+use super::streams::forward;
+use crate::cli::commands::work::logs::SharedLog;
 use crate::output::STDERR;
 
 /// The longest failure message that the server accepts.
@@ -16,33 +17,46 @@ const TAIL_BYTES: usize = 128 << 10;
 const KEPT_FRAMES: usize = 3;
 
 /// Forwards stderr, and captures its tail.
-pub async fn forward_and_capture(stderr: Option<ChildStderr>, said: Arc<Mutex<Vec<u8>>>) {
-    let Some(mut stderr) = stderr else {
-        return;
-    };
-    let mut piece = vec![0; 4096];
-    while let Ok(length @ 1..) = stderr.read(&mut piece).await {
-        let piece = piece.get(..length).unwrap_or_default();
-        // A write error is harmless: a closed stderr has no reader.
-        _ = STDERR.write(piece);
+pub async fn forward_and_capture(
+    stderr: Option<ChildStderr>,
+    said: Arc<Mutex<Vec<u8>>>,
+    log: Option<SharedLog>,
+) {
+    let keep_tail = |piece: &[u8]| {
         let mut said = said.lock();
         said.extend_from_slice(piece);
         if said.len() > 2 * TAIL_BYTES {
             said.drain(..TAIL_BYTES);
         }
+    };
+    if let Some(stderr) = stderr {
+        forward(stderr, &STDERR, log, keep_tail).await;
+    }
+}
+
+/// Returns `cause`, followed by as much of the tail of stderr as a task can store.
+pub fn cause_with_tail(cause: &str, said: &[u8]) -> String {
+    let prefix = format!("{cause}; end of stderr:\n");
+    match tail(said, MAX_MESSAGE_BYTES - prefix.len()).as_str() {
+        "" => cause.to_owned(),
+        tail => prefix + tail,
     }
 }
 
 /// Returns the tail of stderr, truncated to the length that a task can store. The middle of a stack trace is removed
 /// first, because some languages print the message above the frames, and others below.
 pub fn failure_message(said: &[u8]) -> String {
+    tail(said, MAX_MESSAGE_BYTES)
+}
+
+fn tail(said: &[u8], max_bytes: usize) -> String {
     let said = String::from_utf8_lossy(said);
     let said = said.trim();
-    if said.len() <= MAX_MESSAGE_BYTES {
+    if said.len() <= max_bytes {
         return said.to_owned();
     }
     let said = shorten_stack_traces(said);
-    let begin = said.len().saturating_sub(MAX_MESSAGE_BYTES);
+    let begin = said.len().saturating_sub(max_bytes);
     said[said.ceil_char_boundary(begin)..].to_owned()
 }
 

@@ -5,6 +5,7 @@ mod client;
 
 use std::collections::BTreeSet;
 use std::error::Error;
+use std::rc::Rc;
 use std::time::Duration;
 
 use corndogs_console::CommandError;
@@ -45,7 +46,7 @@ const MAX_WARNINGS: usize = 1000;
 
 pub struct Session {
     client: Client,
-    flags: ClientFlags,
+    flags: Rc<ClientFlags>,
     claim: GetNextTaskRequest,
     name: String,
     pub slots: usize,
@@ -100,7 +101,7 @@ struct Link {
 
 impl Session {
     pub fn new(
-        flags: ClientFlags,
+        flags: Rc<ClientFlags>,
         claim: GetNextTaskRequest,
         slots: usize,
         is_push: bool,

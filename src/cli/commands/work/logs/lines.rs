@@ -1,0 +1,131 @@
+//! Divides a program's output into timestamped lines.
+
+use std::mem::take;
+use std::time::Duration;
+
+use super::pages::{PAGE_BYTES, Pages};
+use crate::cli::output::time_format::rfc3339;
+
+/// Leaves space on the page for the timestamp and the truncation mark.
+const MAX_LINE_BYTES: usize = PAGE_BYTES - 96;
+/// How long an unterminated line waits for its end. A progress bar is sampled at this interval.
+const UNTERMINATED_DELAY: Duration = Duration::from_millis(500);
+
+/// The unterminated line of one stream.
+#[derive(Default)]
+pub struct Lines {
+    stamp: String,
+    text: Vec<u8>,
+    is_truncated: bool,
+    /// After a carriage return, further text replaces the line, as on a terminal.
+    has_returned: bool,
+    /// Whether the line was flushed, so that its newline adds no empty line.
+    is_flushed: bool,
+    pub flush_at: Option<Duration>,
+}
+
+pub fn timestamp(at_ns: i64) -> String {
+    let seconds = rfc3339(at_ns - at_ns.rem_euclid(1_000_000_000));
+    let milliseconds = at_ns.rem_euclid(1_000_000_000) / 1_000_000;
+    format!("{}.{milliseconds:03}Z ", seconds.trim_end_matches('Z'))
+}
+
+impl Lines {
+    pub fn push(&mut self, mut piece: &[u8], (wall_ns, now): (i64, Duration), pages: &mut Pages) {
+        self.stamp = timestamp(wall_ns);
+        while let Some(at) = memchr::memchr2(b'\n', b'\r', piece) {
+            self.extend(&piece[..at]);
+            self.has_returned = true;
+            if piece[at] == b'\n' {
+                if !(self.is_flushed && self.text.is_empty()) {
+                    self.emit(pages);
+                }
+                self.is_flushed = false;
+            }
+            piece = &piece[at + 1..];
+        }
+        self.extend(piece);
+        if !self.text.is_empty() && *self.flush_at.get_or_insert(now + UNTERMINATED_DELAY) <= now {
+            self.flush(pages);
+        }
+    }
+
+    fn extend(&mut self, text: &[u8]) {
+        if !text.is_empty() && take(&mut self.has_returned) {
+            self.text.clear();
+            self.is_truncated = false;
+        }
+        let kept = text.len().min(MAX_LINE_BYTES - self.text.len());
+        self.text.extend_from_slice(&text[..kept]);
+        self.is_truncated |= kept < text.len();
+    }
+
+    /// Logs the unterminated line, except for a character whose remaining bytes may follow.
+    pub fn flush(&mut self, pages: &mut Pages) {
+        let last = self.text.utf8_chunks().last();
+        let last = last.filter(|_| !self.is_truncated);
+        let incomplete = last.map_or(0, |chunk| chunk.invalid().len());
+        let rest = self.text.split_off(self.text.len() - incomplete);
+        self.finish(pages);
+        (self.text, self.is_flushed, self.flush_at) = (rest, true, None);
+    }
+
+    pub fn finish(&mut self, pages: &mut Pages) {
+        if !self.text.is_empty() {
+            self.emit(pages);
+        }
+    }
+
+    fn emit(&mut self, pages: &mut Pages) {
+        let text = String::from_utf8_lossy(&self.text);
+        let end = text.floor_char_boundary(MAX_LINE_BYTES);
+        let ending = match take(&mut self.is_truncated) || end < text.len() {
+            true => " [truncated]\n",
+            false => "\n",
+        };
+        pages.push(&[self.stamp.as_str(), &text[..end], ending].concat());
+        self.text.clear();
+        self.flush_at = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proto::v1alpha1::TaskLogWrite;
+
+    /// The lines of a stream whose pieces arrive at these seconds.
+    fn logged(pieces: &[(u64, &[u8])]) -> Vec<String> {
+        let (mut lines, mut pages) = (Lines::default(), Pages::default());
+        for (second, piece) in pieces {
+            lines.push(piece, (0, Duration::from_secs(*second)), &mut pages);
+        }
+        lines.finish(&mut pages);
+        let writes = pages.writes(&TaskLogWrite::default());
+        assert!(writes.iter().all(|write| write.text.len() <= PAGE_BYTES));
+        let lines = writes.iter().flat_map(|write| write.text.lines());
+        let text = |line: &str| line.replace("1970-01-01T00:00:00.000Z ", "");
+        lines.map(text).collect()
+    }
+
+    #[test]
+    fn lines_and_characters_are_joined_across_reads() {
+        let lines = logged(&[(0, b"a\r"), (0, b"\n\nb\xe2"), (0, b"\x82\xac\nc\xff")]);
+        assert_eq!(lines, ["a", "", "b€", "c\u{fffd}"]);
+        let lines = logged(&[(0, b"a"), (1, b"\xe2"), (1, b"\x82\xac\n")]);
+        assert_eq!(lines, ["a", "€"]);
+    }
+
+    #[test]
+    fn progress_bar_is_sampled() {
+        let lines = logged(&[(0, b"\r1%\r2%"), (1, b"\r3%\r4%"), (1, b"\ndone\n")]);
+        assert_eq!(lines, ["4%", "done"]);
+    }
+
+    #[test]
+    fn long_lines_are_truncated_with_a_mark() {
+        let lines = logged(&[(0, &[b'x'; 9000]), (0, b"\n"), (0, &[0xff; 3000])]);
+        assert_eq!(lines.len(), 2);
+        assert!(lines.iter().all(|line| line.ends_with(" [truncated]")));
+    }
+}

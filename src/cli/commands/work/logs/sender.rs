@@ -1,0 +1,164 @@
+//! Sends changed pages in the background, on a connection of its own, so that no outcome waits for them.
+
+use std::collections::HashSet;
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::time::Duration;
+
+use corndogs_console::notice::print_note;
+use corndogs_console::rpc_error::{format_status, is_node_failure};
+use futures::future::pending;
+use tokio::time::{sleep, timeout};
+use tonic::{Code, Request, Status};
+
+use super::attempt::{LogMode, SharedLog, TaskLogs};
+use crate::cli::connection::client::{ClientFlags, ServiceClient, TaskService};
+use crate::clock;
+use crate::proto::v1alpha1::{TaskLogWrite, WriteTaskLogsRequest};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest time between two rounds, in which further failures accumulate.
+const MIN_INTERVAL: Duration = Duration::from_millis(50);
+const DEADLINE: Duration = Duration::from_secs(5);
+/// How long capture pauses if the server doesn't support logs.
+const PAUSE: Duration = Duration::from_secs(60);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_CALL_BYTES: usize = 256 << 10;
+/// Added to the size of each write, which also keeps a call below the server's 1,000 writes.
+const WRITE_OVERHEAD: usize = 300;
+
+pub struct Sender {
+    logs: Rc<TaskLogs>,
+    /// Shared with the session, which chooses the node.
+    flags: Rc<ClientFlags>,
+    service: Option<TaskService>,
+    warned: HashSet<Code>,
+}
+
+impl Sender {
+    pub fn new(logs: Rc<TaskLogs>, flags: Rc<ClientFlags>) -> Self {
+        Self {
+            logs,
+            flags,
+            service: None,
+            warned: HashSet::new(),
+        }
+    }
+
+    pub async fn run(&mut self) -> Infallible {
+        if self.logs.mode == LogMode::Off {
+            return pending().await;
+        }
+        let mut due_at = clock::monotonic() + INTERVAL;
+        loop {
+            let wait = due_at.saturating_sub(clock::monotonic());
+            _ = timeout(wait, self.logs.has_failure.notified()).await;
+            let is_due = clock::monotonic() >= due_at;
+            if is_due {
+                due_at = clock::monotonic() + INTERVAL;
+            }
+            let delay = match self.send_round(is_due).await {
+                true => MIN_INTERVAL,
+                false if self.logs.is_paused.get() => PAUSE,
+                false => INTERVAL,
+            };
+            sleep(delay).await;
+            self.logs.is_paused.set(false);
+        }
+    }
+
+    /// Sends what remains at exit. Streams that are still open may add to it.
+    pub async fn flush(&mut self) {
+        let flushed = async {
+            while !self.logs.is_paused.get() && self.send_round(true).await {
+                self.logs.trim();
+                if self.logs.held.borrow().is_empty() {
+                    break;
+                }
+                sleep(MIN_INTERVAL).await;
+            }
+        };
+        _ = timeout(EXIT_TIMEOUT, flushed).await;
+    }
+
+    /// Sends each changed log once, or only those of failed attempts. The log that has waited longest goes first, so a
+    /// flood starves no other. Returns false if the server didn't store everything.
+    async fn send_round(&mut self, includes_all: bool) -> bool {
+        self.logs.trim();
+        let mut logs = self.logs.held.borrow().clone();
+        logs.retain(|log| includes_all || log.lock().has_succeeded == Some(false));
+        logs.sort_by_cached_key(|log| log.lock().sent_at);
+        let mut logs = logs.as_slice();
+        loop {
+            let batch = take_batch(&mut logs);
+            if batch.is_empty() {
+                return true;
+            }
+            let writes = batch.iter().map(|(_, write)| write.clone()).collect();
+            let called = self.call(writes).await;
+            let Ok(dropped) = called.map_err(|status| self.handle_error(&status)) else {
+                return false;
+            };
+            for (index, (log, write)) in (0..).zip(&batch) {
+                if !dropped.contains(&index) {
+                    log.lock().acknowledge(write);
+                }
+            }
+            if !dropped.is_empty() {
+                return false;
+            }
+        }
+    }
+
+    /// Returns the indexes of the dropped writes.
+    async fn call(&mut self, writes: Vec<TaskLogWrite>) -> Result<Vec<i32>, Status> {
+        if self.service.is_none() {
+            let channel = self.flags.connect_lazily().ok();
+            self.service = channel.map(TaskService::from_channel);
+        }
+        let unavailable = || Status::unavailable("no response");
+        let service = self.service.as_mut().ok_or_else(unavailable)?;
+        let mut request = Request::new(WriteTaskLogsRequest { writes });
+        request.set_timeout(DEADLINE);
+        let response = timeout(DEADLINE, service.write_task_logs(request)).await;
+        Ok(response.map_err(|_| unavailable())??.into_inner().dropped)
+    }
+
+    fn handle_error(&mut self, status: &Status) {
+        self.service = None;
+        let is_unsupported =
+            [Code::Unimplemented, Code::FailedPrecondition].contains(&status.code());
+        self.logs.is_paused.set(is_unsupported);
+        let (kind, problem) = match is_unsupported {
+            true => (
+                Code::Unimplemented,
+                "task logs are not stored until the server is upgraded",
+            ),
+            false => (status.code(), "cannot send task logs"),
+        };
+        // The session reports outages.
+        if !is_node_failure(status) && self.warned.insert(kind) {
+            print_note(&format!("warning: {problem}: {}", format_status(status)));
+        }
+    }
+}
+
+/// Takes the writes of as many logs as fit in one call.
+fn take_batch<'a>(logs: &mut &'a [SharedLog]) -> Vec<(&'a SharedLog, TaskLogWrite)> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    while let Some((shared, rest)) = logs.split_first() {
+        let mut log = shared.lock();
+        let writes = log.writes();
+        let sizes = writes.iter().map(|write| write.text.len() + WRITE_OVERHEAD);
+        bytes += sizes.sum::<usize>();
+        if bytes > MAX_CALL_BYTES {
+            break;
+        }
+        if !writes.is_empty() {
+            log.sent_at = Some(clock::monotonic());
+        }
+        batch.extend(writes.into_iter().map(|write| (shared, write)));
+        *logs = rest;
+    }
+    batch
+}
