@@ -17,20 +17,22 @@ MISSED_TICKS_ALL: MissedTicks
 MISSED_TICKS_NONE: MissedTicks
 
 class PutScheduleRequest(_message.Message):
-    __slots__ = ("name", "cron", "time_zone", "paused", "missed", "task")
+    __slots__ = ("name", "cron", "time_zone", "paused", "missed", "task", "keep_pause")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CRON_FIELD_NUMBER: _ClassVar[int]
     TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
     PAUSED_FIELD_NUMBER: _ClassVar[int]
     MISSED_FIELD_NUMBER: _ClassVar[int]
     TASK_FIELD_NUMBER: _ClassVar[int]
+    KEEP_PAUSE_FIELD_NUMBER: _ClassVar[int]
     name: str
     cron: str
     time_zone: str
     paused: bool
     missed: MissedTicks
     task: _corndogs_pb2.SubmitTaskRequest
-    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., missed: _Optional[_Union[MissedTicks, str]] = ..., task: _Optional[_Union[_corndogs_pb2.SubmitTaskRequest, _Mapping]] = ...) -> None: ...
+    keep_pause: bool
+    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., missed: _Optional[_Union[MissedTicks, str]] = ..., task: _Optional[_Union[_corndogs_pb2.SubmitTaskRequest, _Mapping]] = ..., keep_pause: bool = ...) -> None: ...
 
 class PutScheduleResponse(_message.Message):
     __slots__ = ("schedule",)

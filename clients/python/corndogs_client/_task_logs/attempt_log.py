@@ -52,6 +52,7 @@ class AttemptLog:
 
     def write(self, source: Source, text: str) -> None:
         if isinstance(source, str):
+            self.end_lines()
             for line in f"{_timestamp()} {source} {text}".removesuffix("\n").split("\n"):
                 self._append(line)
             return

@@ -175,8 +175,8 @@ class Sender:
         size = 0
         with self._lock:
             for attempt in queue:
-                # A `print` consists of several writes.
-                attempt.end_lines(0 if self._is_stopping else _INTERVAL_S / 10)
+                # A `print` consists of several writes, between which a busy process may run other threads for long.
+                attempt.end_lines(0 if self._is_stopping else _INTERVAL_S)
                 write = partial(pb.TaskLogWrite, uuid=attempt.uuid, attempt=attempt.attempt)
                 if attempt.is_discarded:
                     writes.append((attempt, None, write(discard=True)))

@@ -9,6 +9,7 @@ import pytest
 from corndogs_client import errors
 from corndogs_client._proto import logs_pb2 as pb
 from corndogs_client._status import Code
+from corndogs_client._task_logs import attempt_log
 from corndogs_client._task_logs import sender as module
 from corndogs_client._task_logs.sender import Sender, TaskLog, mode_of
 
@@ -93,6 +94,15 @@ def test_abandoned_handler_writes_until_it_returns() -> None:
     log.close()
     log.write("INFO", "from a leftover thread")
     assert rig.send()[0].text.endswith(" still running\n")
+
+
+def test_unterminated_line_of_a_hung_handler_is_sent(monkeypatch: pytest.MonkeyPatch) -> None:
+    rig = Rig()
+    monkeypatch.setattr(attempt_log, "now", lambda: 0)
+    rig.log("a", "connecting...")
+    assert rig.send() == []
+    monkeypatch.setattr(attempt_log, "now", lambda: 1)
+    assert rig.send()[0].text.endswith(" connecting...\n")
 
 
 def test_dropped_pages_are_sent_again() -> None:

@@ -6,22 +6,22 @@ import pytest
 from servers import PATIENCE, Server
 from talkative import PROCESSES, command, run_until_dead, wait_for_log, worker
 
-OUTPUT = ["row 7", "a warning", "INFO from a thread"]
+OUTPUT = ["row 7", "a warning", "INFO from a thread", "last words"]
 
 
 @pytest.mark.parametrize("options", [(), PROCESSES], ids=["threads", "processes"])
 def test_log_has_the_output_and_the_exception(shared_server: Server, options: tuple[str, ...]) -> None:
     with worker(shared_server, "--logs", "failed", *options, CORNDOGS_TASK_LOGS="invalid") as trial:
         uuid, _ = run_until_dead(trial, "talk", how="raise")
-        lines = wait_for_log(trial, uuid, "(?s)(?=.*last words).*no such customer")
-    assert lines[:3] == OUTPUT
+        lines = wait_for_log(trial, uuid, "ValueError: no such customer")
+    assert lines[:4] == OUTPUT
     assert lines.count("ValueError: no such customer") == 1
 
 
 def test_killed_task_process_loses_nothing(shared_server: Server) -> None:
     with worker(shared_server, "--logs", "failed", *PROCESSES) as trial:
         uuid, _ = run_until_dead(trial, "talk", how="crash")
-        assert wait_for_log(trial, uuid, "last words") == [*OUTPUT, "last words"]
+        assert wait_for_log(trial, uuid, "last words") == OUTPUT
 
 
 def test_invalid_environment_variable_stops_the_worker(shared_server: Server) -> None:
