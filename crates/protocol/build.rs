@@ -65,6 +65,27 @@ const TIMESTAMP_FIELDS: &[&str] = &[
     "OpenWait.deadline",
 ];
 
+/// The command line never prints these.
+const HIDDEN_FIELDS: &[&str] = &[
+    "GetNextTaskResponse.capabilities",
+    "GetNextTasksResponse.capabilities",
+    "CompleteTaskRequest.handler",
+    "Task.reports_handler",
+    "Task.is_reserved",
+    "Task.requested_retries",
+    "Task.requeue_time",
+    "Task.is_lease_expired",
+    "FailTaskRequest.payload",
+    "GetQueueResponse.max_payload",
+    "ListTasksResponse.progress",
+    "SubmitTaskResponse.warnings",
+    "SubmitTasksResponse.warnings",
+    "SendMessageResponse.warnings",
+    "retries",
+    "CompleteTaskResponse.reason",
+    "UpdateTasksRequest.payload",
+];
+
 fn main() -> Result<(), Box<dyn Error>> {
     // Not the whole directory, which also has documents.
     for package in ["corndogs", "keda"] {
@@ -119,6 +140,9 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
                 format!("#[serde(flatten, serialize_with = \"crate::proto::times_json::{name}\")]");
             shown.field_attribute(format!(".corndogs.v1alpha1.{time}"), attribute)
         });
+    let shown = HIDDEN_FIELDS.iter().fold(shown, |shown, field| {
+        shown.field_attribute(field, "#[serde(skip)]")
+    });
     shown
         .bytes(".")
         .btree_map(".")
@@ -152,24 +176,6 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
         )
         .field_attribute(".corndogs.v1alpha1.Step.value", BASE64_ATTRIBUTE)
         .field_attribute("framework", SKIP_IF_UNSET)
-        // The command line never prints these.
-        .field_attribute("GetNextTaskResponse.capabilities", "#[serde(skip)]")
-        .field_attribute("GetNextTasksResponse.capabilities", "#[serde(skip)]")
-        .field_attribute("CompleteTaskRequest.handler", "#[serde(skip)]")
-        .field_attribute("Task.reports_handler", "#[serde(skip)]")
-        .field_attribute("Task.is_reserved", "#[serde(skip)]")
-        .field_attribute("Task.requested_retries", "#[serde(skip)]")
-        .field_attribute("Task.requeue_time", "#[serde(skip)]")
-        .field_attribute("Task.is_lease_expired", "#[serde(skip)]")
-        .field_attribute("FailTaskRequest.payload", "#[serde(skip)]")
-        .field_attribute("GetQueueResponse.max_payload", "#[serde(skip)]")
-        .field_attribute("ListTasksResponse.progress", "#[serde(skip)]")
-        .field_attribute("SubmitTaskResponse.warnings", "#[serde(skip)]")
-        .field_attribute("SubmitTasksResponse.warnings", "#[serde(skip)]")
-        .field_attribute("SendMessageResponse.warnings", "#[serde(skip)]")
-        .field_attribute("retries", "#[serde(skip)]")
-        .field_attribute("CompleteTaskResponse.reason", "#[serde(skip)]")
-        .field_attribute("UpdateTasksRequest.payload", "#[serde(skip)]")
         .compile_fds(public)?;
     Ok(())
 }

@@ -151,6 +151,7 @@ gates! {
     9 RESTORED_INCIDENTS "A cluster's restore separates the incidents from those of the backed-up cluster."
     9 RESERVED_FIELD_SIZES "The size of a claim has a fixed reserve for each task's numbers, so a new field needs no gate."
     9 TIME_LIMITS "The leader fails the attempts that exceed their queue's time limit."
+    9 SCHEDULE_CHANGES "A schedule with new times neither loses nor repeats a tick, and a replacement can keep its pause."
     9 TASK_LOGS "Task logs are records in namespaces of their own, which don't count towards the size limit of the others."
 }
 

@@ -58,7 +58,13 @@ pub(super) fn put(view: &impl View, now: Now, put: PutSchedule) -> Result<Step, 
     }
     let generation = now.wall_ns.max(0).unsigned_abs();
     match find(view, &put.name)? {
-        Some(before) => carry_over_state(before, &mut schedule, generation),
+        Some(before) => {
+            if view.has(version::SCHEDULE_CHANGES) {
+                schedule.is_paused |= put.keeps_pause && before.is_paused;
+                continue_ticks(&before, &mut schedule, now);
+            }
+            carry_over_state(before, &mut schedule, generation);
+        }
         None if view.documents().of_kind(SCHEDULES).count() as u64 >= MAX_SCHEDULES => {
             return Ok(reject(Rejection::TooManySchedules {
                 limit: MAX_SCHEDULES,
@@ -69,6 +75,20 @@ pub(super) fn put(view: &impl View, now: Now, put: PutSchedule) -> Result<Step, 
     let after = Bytes::from(schedule.encode_to_vec());
     let change = document::replace(view, SCHEDULES, put.name, Some(after.clone()));
     Ok((Outcome::Schedule(Some(after)), vec![change]))
+}
+
+/// The new schedule's next tick was computed before this command was committed. Since then, a tick of the replaced one may have
+/// become due, or may have been executed.
+fn continue_ticks(before: &Schedule, schedule: &mut Schedule, now: Now) {
+    let has_come = |tick_ns| (1..=now.wall_ns).contains(&tick_ns);
+    if schedule.is_paused {
+        schedule.next_ns = 0;
+    } else if has_come(before.next_ns) {
+        (schedule.next_ns, schedule.era) = (before.next_ns, before.era);
+    } else if has_come(schedule.next_ns) && has_come(before.last_ns) {
+        // The last tick is not executed again, but lets the leader compute the following one.
+        schedule.next_ns = schedule.next_ns.max(before.last_ns);
+    }
 }
 
 /// Copies the statistics of the replaced schedule to its successor. If both have the same ticks, the next tick is
@@ -131,6 +151,12 @@ pub(super) fn tick(view: &impl View, now: Now, tick: Tick) -> Result<Step, Store
         return Ok((Outcome::Task(None), Vec::new()));
     };
     schedule.next_ns = tick.next_ns;
+    if tick.tick_ns == schedule.last_ns && view.has(version::SCHEDULE_CHANGES) {
+        return Ok((
+            Outcome::Task(None),
+            vec![document::write(view, SCHEDULES, tick.name, &schedule)],
+        ));
+    }
     let plan = match (
         tick.is_skipped,
         build_submit(&tick.name, &schedule, &tick.uuid, tick.tick_time),

@@ -93,6 +93,7 @@ impl ScheduleFlags {
             paused: self.paused,
             missed: missed.into(),
             task: Some(task),
+            keep_pause: false,
         })
     }
 }
@@ -298,6 +299,7 @@ async fn modify(
         paused: schedule.paused,
         missed: schedule.missed,
         task: schedule.task,
+        keep_pause: false,
     };
     change(&mut request)?;
     save(client, request).await

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
-use std::time::Duration;
 
 use corndogs_console::CommandError;
 use corndogs_protocol::queue_settings::SCALARS;
@@ -12,18 +11,12 @@ use super::keys::time_zone;
 use super::objects::{CONCURRENT_CALLS, Id, Kind, Settings};
 use crate::cli::commands::schedule::fetch_schedule;
 use crate::cli::connection::client::{MutationFlags, ScheduleService, TaskService};
-use crate::clock;
 use crate::proto::v1alpha1::{
     DeleteScheduleRequest, Limit, PutScheduleRequest, QueueSettings, Schedule, SetLimitRequest,
     SetQueueRequest,
 };
 use crate::store::controls::MAX_WEIGHTS;
 use crate::store::keyed_limits::{MAX_OVERRIDES, MAX_TIERS};
-
-/// A schedule's times are not changed if a tick is due sooner than this.
-const TICK_MARGIN_NS: i64 = 500_000_000;
-const TICK_POLL_INTERVAL: Duration = Duration::from_millis(100);
-const MAX_TICK_POLLS: usize = 100;
 
 #[derive(Clone)]
 pub enum Write {
@@ -167,23 +160,13 @@ fn change_entries(old: &Entries, new: &Entries, removed: i64, max: usize) -> (En
     (removals, changes)
 }
 
-/// The server replaces a schedule as a whole, so this reads its pause at the last moment. New times discard a tick that
-/// is due, so it also waits for such a tick.
 async fn put_schedule(client: &MutationFlags, mut new: Schedule) -> Result<(), CommandError> {
-    for polls_left in (0..MAX_TICK_POLLS).rev() {
-        let Some(old) = fetch_schedule(&client.client, &new.name, 0).await?.schedule else {
-            break;
-        };
+    if let Some(old) = fetch_schedule(&client.client, &new.name, 0).await?.schedule {
         if time_zone(&old) == time_zone(&new) {
             new.time_zone.clone_from(&old.time_zone);
         }
-        let keeps_times = (&old.cron, &old.time_zone) == (&new.cron, &new.time_zone);
-        let is_due = (1..clock::wall_ns() + TICK_MARGIN_NS).contains(&old.next_tick);
-        if keeps_times || !is_due || polls_left == 0 {
-            new.paused |= old.paused;
-            break;
-        }
-        tokio::time::sleep(TICK_POLL_INTERVAL).await;
+        // Earlier cluster versions ignore `keep_pause`.
+        new.paused |= old.paused;
     }
     let call = client.mutate(to_request(new), ScheduleService::put_schedule);
     call.await.map(drop)
@@ -197,5 +180,6 @@ pub fn to_request(schedule: Schedule) -> PutScheduleRequest {
         paused: schedule.paused,
         missed: schedule.missed,
         task: schedule.task,
+        keep_pause: true,
     }
 }

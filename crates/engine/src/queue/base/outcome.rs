@@ -132,7 +132,7 @@ pub enum Outcome {
         more: bool,
     },
     /// The queue's new settings.
-    Queue(#[serde(with = "message")] QueueSettings),
+    Queue(#[serde(with = "message")] Box<QueueSettings>),
     /// The command was rejected and changed nothing.
     Refused(Rejection),
     /// The cluster version after the command.

@@ -56,7 +56,7 @@ pub(crate) fn step(view: &impl View, now: Now, mut set: SetQueue) -> Result<Step
         changes.extend(document_change(view, PACES, &queue, None));
     }
     changes.extend(settings_change(view, &queue, &after));
-    Ok((Outcome::Queue(after), changes))
+    Ok((Outcome::Queue(Box::new(after)), changes))
 }
 
 /// Validates the new settings, and marks the queue for regrouping if its grouping or ordering changes.

@@ -39,10 +39,10 @@ fn remembered_acts() -> Vec<Outcome> {
         },
         Outcome::Schedule(None),
         Outcome::Schedule(Some(Bytes::from_static(b"schedule"))),
-        Outcome::Queue(durable::QueueSettings {
+        Outcome::Queue(Box::new(durable::QueueSettings {
             max_in_flight: 3,
             ..Default::default()
-        }),
+        })),
     ]
 }
 

@@ -881,6 +881,17 @@ impl Model {
             (schedule.submitted, schedule.skipped) = (before.submitted, before.skipped);
             schedule.last_skipped_ns = before.last_skipped_ns;
             schedule.skip_reason = before.skip_reason.clone();
+            if self.version >= 9 {
+                let is_past = |ns: i64| ns > 0 && ns <= self.clock;
+                schedule.next_ns = match schedule.next_ns {
+                    _ if schedule.is_paused => 0,
+                    _ if is_past(before.next_ns) => before.next_ns,
+                    next_ns if is_past(next_ns) && is_past(before.last_ns) => {
+                        next_ns.max(before.last_ns)
+                    }
+                    next_ns => next_ns,
+                };
+            }
             let ticks = |one: &Schedule| (one.cron.clone(), one.time_zone.clone(), one.is_paused);
             if ticks(before) == ticks(&schedule) && !schedule.is_paused {
                 schedule.next_ns = before.next_ns;
@@ -901,6 +912,9 @@ impl Model {
             return ModelResponse::Task(None);
         }
         schedule.next_ns = tick.next_ns;
+        if self.version >= 9 && tick.tick_ns == schedule.last_ns {
+            return ModelResponse::Task(None);
+        }
         let (submitted, replaced) = (self.submitted, self.replaced);
         let answer = match tick.is_skipped {
             true => ModelResponse::Task(None),

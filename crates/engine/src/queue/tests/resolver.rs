@@ -198,6 +198,7 @@ impl Resolver {
         Kind::PutSchedule(PutSchedule {
             name: schedule_name(name),
             schedule: Some(schedule),
+            keeps_pause: false,
         })
     }
 

@@ -343,6 +343,7 @@ fn put_schedule_command(
     let task = schedules::parse_template(translator, request.task.unwrap_or_default())?;
     validate::name("name", &request.name)?;
     Ok(Kind::PutSchedule(durable::PutSchedule {
+        keeps_pause: request.keep_pause,
         name: request.name,
         schedule: Some(durable::Schedule {
             task: Some(task),

@@ -246,6 +246,7 @@ pub async fn check(
     let put = durable::PutSchedule {
         name,
         schedule: Some(parsed),
+        keeps_pause: false,
     };
     let command = durable::Command {
         kind: Some(Kind::PutSchedule(put)),
@@ -260,7 +261,7 @@ pub async fn put(
     request: PutScheduleRequest,
     mut terms: CommandContext,
 ) -> Result<(PutScheduleResponse, i64), Status> {
-    let name = request.name.clone();
+    let (name, keeps_pause) = (request.name.clone(), request.keep_pause);
     let author = terms.caller.as_ref().and_then(|caller| caller.name());
     let author = author.unwrap_or_default().to_owned();
     let new = parse_schedule(backend, request).await?;
@@ -274,6 +275,7 @@ pub async fn put(
     let put = durable::PutSchedule {
         name: name.clone(),
         schedule: Some(durable::Schedule { author, ..new }),
+        keeps_pause,
     };
     let schedule = execute_for_schedule(backend, &name, Kind::PutSchedule(put), terms).await?;
     Ok((PutScheduleResponse { schedule }, 1))

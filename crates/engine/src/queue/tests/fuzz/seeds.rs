@@ -41,10 +41,10 @@ pub fn outcomes() -> Vec<Vec<u8>> {
             after: None,
             is_done: true,
         },
-        Outcome::Queue(durable::QueueSettings {
+        Outcome::Queue(Box::new(durable::QueueSettings {
             is_paused: true,
             ..Default::default()
-        }),
+        })),
         Outcome::Refused(Rejection::UuidTaken { uuid: uuid_of("a") }),
         Outcome::Refused(Rejection::TooManySchedules { limit: 3 }),
     ];
@@ -237,6 +237,7 @@ fn settings_and_schedules() -> Vec<Kind> {
         Kind::PutSchedule(PutSchedule {
             name: "nightly".into(),
             schedule: Some(nightly()),
+            keeps_pause: true,
         }),
         Kind::Tick(Tick {
             name: "nightly".into(),

@@ -172,6 +172,7 @@ scripts!(
     retry_fallback,
     retry_timestamps,
     schedule,
+    schedule_changes,
     schedule_outcomes,
     schedule_ticks,
     set_clock,
@@ -649,7 +650,12 @@ impl Script {
                     ..durable::Schedule::default()
                 };
                 let schedule = Some(schedule);
-                Kind::PutSchedule(durable::PutSchedule { name, schedule })
+                let keeps_pause = args.take_key("keep_pause") == Some("yes");
+                Kind::PutSchedule(durable::PutSchedule {
+                    name,
+                    schedule,
+                    keeps_pause,
+                })
             }
             "delete_schedule" => Kind::DeleteSchedule(durable::DeleteSchedule { name: name()? }),
             "run_schedule" => Kind::RunSchedule(durable::RunSchedule {
