@@ -61,6 +61,7 @@ nav:
       - guides/workers.md
       - guides/results.md
       - guides/retries.md
+      - guides/task-logs.md
       - guides/schedules.md
       - guides/managing-tasks.md
       - guides/queues.md

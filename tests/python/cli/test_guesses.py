@@ -178,7 +178,7 @@ def test_errors_name_the_alternative_and_no_unrelated_flag(sh):
         (f"task get {UNKNOWN} --terminate", "for example"),
         ("task submit --priorty 1", "'--priority'"),
         ("task retry -q mail", "--all"),
-        ("queue set mail --time-limit 300", "work --time-limit"),
+        ("task submit -q mail --time-limit 300", "work --time-limit"),
         ("queue clean mail", "--retention"),
         ("work -x", "for example"),
     ]:

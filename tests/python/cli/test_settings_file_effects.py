@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from polling import until
 from servers import Server
-from test_cli import DONE, FAILED
+from test_cli import DONE, FAILED, USAGE
 from test_command_tree import at_terminal
 from test_settings_file import Settings
 
@@ -38,6 +38,8 @@ def test_shorter_retentions_count_the_tasks_that_they_delete(sh: Settings, tmp_p
     (tmp_path / "file").write_text(file)
     code, shown = at_terminal(sh, b"\n", "settings", "apply", str(tmp_path / "file"))
     assert code == FAILED and expected[0] in shown
+    sh("limit set obsolete --amount 1")
+    assert expected[0] in sh.apply(file, "--prune", USAGE)
     assert (sh.listed("--status completed"), sh.listed("--status dead")) == (finished, [dead])
 
 

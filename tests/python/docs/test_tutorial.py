@@ -13,7 +13,7 @@ from servers import BINARY, PATIENCE, environment
 # The fixture provides the binary and the server.
 PROVIDED = ['cargo build\nexport PATH="$PWD/target/debug:$PATH"\n', "corndogs run\n"]
 # These only read, so they are repeated until the worker has caught up.
-QUERY = re.compile(r"corndogs \w+ (list|get|history)\b")
+QUERY = re.compile(r"corndogs \w+ (list|get|history|logs)\b")
 
 
 def shows(output, expected):

@@ -145,12 +145,13 @@ impl ApplySettings {
         let (mut plan, permissions) = self.file.plan(&mut self.client).await?;
         plan.authorize(&permissions)?;
         let asks = self.confirmation.should_ask();
+        let removes = plan.count(Action::Remove) > 0;
+        let shows_diff = asks || (removes && !self.confirmation.yes);
         effects::add(&self.client, &mut plan, |action| {
-            asks || action == Action::Remove
+            shows_diff || action == Action::Remove
         })
         .await?;
         let deletes_tasks = plan.changes.iter().any(|change| change.deletes_tasks);
-        let removes = plan.count(Action::Remove) > 0;
         if asks && (removes || deletes_tasks) {
             confirm(&format!("{}Continue?", report::format_diff(&plan)))?;
         } else if removes && !self.confirmation.yes {

@@ -163,6 +163,9 @@ impl Settings {
             let Some(keys) = self.keys(&id) else { continue };
             _ = writeln!(text, "\n[{}.{}]", id.kind.name(), quote_key(&id.name));
             for (key, value) in keys.0 {
+                if key == "paused" {
+                    text += "# Every apply pauses it again. Remove the next line unless the pause is permanent.\n";
+                }
                 _ = writeln!(text, "{key} = {value}");
             }
         }

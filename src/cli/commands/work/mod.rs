@@ -51,7 +51,7 @@ use shutdown::StopSignals;
 /// same effect as the corresponding options of `corndogs task fail`.
 ///
 /// While the program runs, the worker sends heartbeats to extend the lease (visibility timeout). If the lease is lost
-/// anyway, the program and all processes that it started are terminated.
+/// anyway, the program and its process group are terminated.
 ///
 /// With --post, the worker sends each payload to an HTTP endpoint instead. A 2xx response completes the task. After a
 /// 429, a 503 with Retry-After, or a failure to connect, the task is retried without using an attempt. Any other
