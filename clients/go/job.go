@@ -15,6 +15,7 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/internal/contexts"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/link"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/tasklogs"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -43,6 +44,8 @@ type Job struct {
 	watched             *contexts.Watched
 	// Nil for a task that runs in place.
 	held *link.HeldTask
+	// Nil unless the attempt's log is captured.
+	log *tasklogs.Log
 	// Used only by the goroutine that runs the handler.
 	arguments any
 	itemErr   error
@@ -115,12 +118,17 @@ func (j *Job) Client() *Client {
 	return j.client
 }
 
-// Logger returns the client's logger, with attributes that identify the task.
+// Logger returns the client's logger, with attributes that identify the task. If that logger uses [NewLogHandler], its
+// records are captured even without the handler's context.
 func (j *Job) Logger() *slog.Logger {
 	if j.client == nil {
 		return slog.Default()
 	}
-	return j.client.log().With("function", j.Task.Function, "task", j.Task.UUID, "attempt", j.Task.Attempt)
+	logger := j.client.log().With("function", j.Task.Function, "task", j.Task.UUID, "attempt", j.Task.Attempt)
+	if j.log == nil {
+		return logger
+	}
+	return slog.New(jobHandler{logger.Handler(), j})
 }
 
 // Report reports progress, for clients that inspect the task; total is 0 if it is unknown. Report never blocks and may

@@ -65,6 +65,7 @@ func (r *workerRun) releaseUnstarted(job *Job) {
 }
 
 func (r *workerRun) reportUnfinished(job *Job, ended outcome) {
+	job.log.End(false)
 	switch {
 	case ended.cause == ErrSuspended:
 	case errors.Is(ended.err, ErrTimeLimit) && job.held.MayBeKept():
@@ -88,6 +89,9 @@ func (r *workerRun) reportUnfinished(job *Job, ended outcome) {
 }
 
 func (r *workerRun) fail(job *Job, ended outcome) {
+	if !ended.isDirective || ended.fail.RetryAfter < 0 {
+		job.explainEmptyLog()
+	}
 	switch log := job.Logger().With("error", ended.fail.Message); {
 	case ended.stack != nil:
 		log.Error("handler panicked", "stack", string(ended.stack))
@@ -140,7 +144,8 @@ func (r *workerRun) end(job *Job, operation wire.Operation) wire.Task {
 }
 
 func (r *workerRun) awaitCompletion(job *Job, response link.Response) {
-	_, err := response(r.over)
+	result, err := response(r.over)
+	job.log.End(err == nil && result.State != StateCanceled && !job.journal.HasRaisedCancel.Load())
 	switch code := wire.CodeOf(err); {
 	case err == nil:
 	case wire.IsFull(err):

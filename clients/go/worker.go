@@ -41,6 +41,7 @@ type Worker struct {
 	halt         context.CancelFunc
 	aroundStep   func(context.Context, string, func(context.Context) error) error
 	onDead       func(context.Context, TaskInfo, error)
+	logMode      LogMode
 	// Only for tasks that run in place.
 	signals []wire.Step
 	replays bool
@@ -166,11 +167,18 @@ func (w *Worker) Run(ctx context.Context) error {
 	if err != nil {
 		return errorf(ErrInvalid, "%w", err)
 	}
+	logs, err := w.newLogSender()
+	if err != nil {
+		return errorf(ErrInvalid, "%w", err)
+	}
 	w.warnAboutHandlers()
 	if ctx.Err() != nil || w.halted.Err() != nil {
 		return nil
 	}
-	return callError("the worker", newWorkerRun(ctx, w, claim).run(ctx))
+	if logs != nil {
+		defer logs.Start()()
+	}
+	return callError("the worker", newWorkerRun(ctx, w, claim, logs).run(ctx))
 }
 
 // RunUntilSignal is like [Worker.Run], for a program's main function: SIGTERM and Ctrl-C also stop the worker, and a

@@ -12,6 +12,7 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/internal/link"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/slots"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/tasklogs"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -28,6 +29,8 @@ const (
 type workerRun struct {
 	*Worker
 	link *link.Link
+	// Nil if task logs are off.
+	logs *tasklogs.Sender
 	// The shutdown phases, in order: no handler starts; handlers are canceled; they are abandoned; nothing more is
 	// sent.
 	stopping, graceOver, abandoned, over phase
@@ -41,8 +44,8 @@ type phase struct {
 	begin context.CancelFunc
 }
 
-func newWorkerRun(ctx context.Context, worker *Worker, claim wire.Claim) *workerRun {
-	r := &workerRun{Worker: worker}
+func newWorkerRun(ctx context.Context, worker *Worker, claim wire.Claim, logs *tasklogs.Sender) *workerRun {
+	r := &workerRun{Worker: worker, logs: logs}
 	for _, each := range []*phase{&r.stopping, &r.graceOver, &r.abandoned, &r.over} {
 		each.Context, each.begin = context.WithCancel(context.WithoutCancel(ctx))
 	}
@@ -136,6 +139,9 @@ func (r *workerRun) work(tasks []*link.HeldTask, slot slots.Slot) {
 			r.fail(job, declined(job.task, wire.UnknownFunction, err))
 		default:
 			job.fallbackBackoff, job.fallbackMaxAttempts = known.settings.fallbacks()
+			if known.batch.Size == 0 {
+				job.log = r.logs.Open(job.task.Lease())
+			}
 			jobs = append(jobs, job)
 		}
 	}

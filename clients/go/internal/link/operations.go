@@ -10,6 +10,9 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
+// How long a failure waits for a unary call with its last progress.
+const lastProgressFor = 5 * time.Second
+
 // pendingOperation is an operation that is waiting for its response.
 type pendingOperation struct {
 	message json.RawMessage
@@ -83,13 +86,46 @@ func (h *HeldTask) End(ctx context.Context, task *wire.Task, operation wire.Oper
 	capabilities := h.link.capabilities.Load()
 	err := capabilities.Deliver(task, operation, func(form wire.Operation) (err error) {
 		if needsState && !capabilities.Has(wire.CanReasons) {
+			h.callWithProgress(ctx, h.lastProgress(form))
 			result, err = h.link.call(ctx, form)
 		} else {
-			result, err = h.Send(form)(ctx)
+			result, err = h.sendAfterProgress(ctx, form)(ctx)
 		}
 		return err
 	}, h.link.nodes.WarnOnce)
 	return result.State, err
+}
+
+// lastProgress returns the extension that precedes a failure, or nil. The server keeps the periodic reports only in memory.
+func (h *HeldTask) lastProgress(operation wire.Operation) *wire.Extend {
+	progress := h.progress.Load()
+	if _, isFailure := operation.(*wire.Fail); !isFailure || progress == nil {
+		return nil
+	}
+	return &wire.Extend{Target: h.Task.Target(), Progress: progress}
+}
+
+// sendAfterProgress is like Send. On a stream, a failure shares its message with the last progress.
+func (h *HeldTask) sendAfterProgress(ctx context.Context, operation wire.Operation) (response Response) {
+	extend := h.lastProgress(operation)
+	if extend == nil || !h.link.isConnected.Load() {
+		h.callWithProgress(ctx, extend)
+		return h.Send(operation)
+	}
+	h.link.Together(func() {
+		h.link.send(extend)
+		response = h.Send(operation)
+	})
+	return response
+}
+
+func (h *HeldTask) callWithProgress(ctx context.Context, extend *wire.Extend) {
+	if extend != nil {
+		ctx, cancel := context.WithTimeout(ctx, lastProgressFor)
+		defer cancel()
+		// The failure is reported with or without it.
+		_, _ = h.link.call(ctx, extend)
+	}
 }
 
 // send queues an operation. Without a stream, the Response makes a unary call.

@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -102,7 +104,7 @@ func act(ctx context.Context, wanted steps) (result any, err error) {
 		switch step.Do {
 		case "return_long":
 			result = strings.Repeat("x", step.Bytes)
-		case "work", "block", "spin", "wait", "stay", "child", "report", "submit", "next", "use", "fail", "fail_first", "refuse":
+		case "work", "block", "spin", "wait", "stay", "child", "report", "log", "submit", "next", "use", "fail", "fail_first", "refuse":
 			err = step.run(ctx)
 		default:
 			result, err = step.runDurable(ctx)
@@ -140,6 +142,11 @@ func (s step) run(ctx context.Context) (err error) {
 		for done := range int64(s.Times) {
 			job.Report(done+1, int64(s.Times), "rows")
 			time.Sleep(s.S.span() / time.Duration(s.Times))
+		}
+	case "log":
+		for number := range max(s.Times, 1) {
+			slog.InfoContext(ctx, fmt.Sprint(s.Text, " ", number))
+			runtime.Gosched()
 		}
 	case "submit":
 		_, err = actTask.Submit(ctx, job.Client(), steps{[]step{}}, corndogs.Queue(s.Queue), corndogs.Unique(s.UniqueKey))

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"log/slog"
 	"maps"
 	"os"
 	"slices"
@@ -87,6 +88,7 @@ func say(said object) {
 }
 
 func main() {
+	slog.SetDefault(slog.New(corndogs.NewLogHandler(slog.Default().Handler(), nil)))
 	client, err := corndogs.Open()
 	if err != nil {
 		log.Fatal(err)
