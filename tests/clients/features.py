@@ -28,11 +28,11 @@ IS_RELEASED_SERVER = os.environ.get("CORNDOGS_TEST_SERVER") == "released"
 MISSING_CAPABILITIES = CAPABILITIES if IS_RELEASED_SERVER else set(os.environ.get("CORNDOGS_TEST_SERVER_LACKS", "").split())
 # The Python client has all features.
 _WORKER_FEATURES = {
-    "go": FEATURES - {"last_progress", "task_logs"},
-    "typescript": FEATURES - {"last_progress", "task_logs"},
-    "rust": FEATURES - {"hooks", "last_progress", "task_logs"},
+    "go": FEATURES,
+    "typescript": FEATURES,
+    "rust": FEATURES - {"hooks"},
     "cli": FEATURES - {"hooks", "library", "last_progress", "task_logs"},
-    "sidekiq": {"lifecycle", "polling", "weights"},
+    "sidekiq": {"lifecycle", "polling", "task_logs", "weights"},
     "external": set(os.environ.get("CORNDOGS_TEST_FEATURES", "stream").split()),
 }
 _SIDEKIQ_DIFFERS = {
@@ -41,6 +41,7 @@ _SIDEKIQ_DIFFERS = {
     "row_25_a_second_signal_ends_the_wait": "Sidekiq handles the signals",
     "row_61_the_default_backoff_counts_only_failures": "Sidekiq computes the retry delay",
     "row_89_a_slot_is_reused_whatever_ends_the_attempt": "a job that ignores its interruption keeps its thread",
+    "row_104_a_handler_logs_after_its_attempt_has_ended": "a lost lease interrupts no job",
 }
 assert _WORKER_FEATURES["external"] <= FEATURES, f"CORNDOGS_TEST_FEATURES may contain only {sorted(FEATURES)}"
 
