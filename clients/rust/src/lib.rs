@@ -54,6 +54,7 @@ mod submit;
 mod task;
 mod task_context;
 mod task_filter;
+mod task_logs;
 mod task_requests;
 mod testing;
 mod token;
@@ -75,6 +76,7 @@ pub use steps::{Awaited, Message, Receipt, TaskRef, Winner};
 pub use submit::Submit;
 pub use task::{Part, Progress, Run, Task};
 pub use task_filter::{TaskFilter, TaskList};
+pub use task_logs::{TaskLogWriter, TaskLogs, task_log_writer};
 pub use testing::TestRun;
 pub use tokio_util::sync::CancellationToken;
 #[cfg(feature = "tls")]

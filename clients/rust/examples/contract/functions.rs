@@ -71,6 +71,10 @@ enum Step {
         times: u64,
         s: f64,
     },
+    Log {
+        text: String,
+        times: Option<u32>,
+    },
     Submit {
         queue: String,
         #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -203,13 +207,8 @@ async fn run(client: &Client, job: &Job, act: Act) -> Result<Outcome, AnyError> 
                 let child = Command::new("sleep").arg(s.to_string()).spawn()?;
                 say(&json!({ "event": "child", "pid": child.id() }));
             }
-            Step::Report { times, s } => {
-                for done in 1..=times {
-                    let (total, text) = (times, "rows".into());
-                    job.report(Progress { done, total, text });
-                    sleep(Duration::from_secs_f64(s / times as f64)).await;
-                }
-            }
+            Step::Report { times, s } => report(job, times, s).await,
+            Step::Log { text, times } => log(&text, times.unwrap_or(1)).await,
             Step::Submit { queue, unique_key } => {
                 let task = client.submit(queue, &nothing).unique_key(unique_key);
                 task.send().await?;
@@ -248,6 +247,21 @@ async fn run(client: &Client, job: &Job, act: Act) -> Result<Outcome, AnyError> 
     }
     say(&json!({ "event": "ended", "task": uuid }));
     Ok(outcome)
+}
+
+async fn report(job: &Job, times: u64, s: f64) {
+    for done in 1..=times {
+        let (total, text) = (times, "rows".into());
+        job.report(Progress { done, total, text });
+        sleep(Duration::from_secs_f64(s / times as f64)).await;
+    }
+}
+
+async fn log(text: &str, times: u32) {
+    for number in 0..times {
+        tracing::info!("{text} {number}");
+        tokio::task::yield_now().await;
+    }
 }
 
 fn spin(duration: Duration) {

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::job::{Job, Outcome};
 use crate::steps::catch_panic;
-use crate::{Error, Uuid, task_context};
+use crate::{Error, Uuid, task_context, task_logs};
 
 /// How long a handler may take to end after it is cancelled or aborted.
 pub const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,7 +40,8 @@ where
                 return Vec::new();
             };
             let (journal, task) = (job.journal.clone(), job.task.clone());
-            let handling = pin!(task_context::scope(&task, async { handler(job).await }));
+            let handling = task_logs::capture(job.log.clone(), async { handler(job).await });
+            let handling = pin!(task_context::scope(&task, handling));
             let result = journal.drive(catch_panic(handling)).await;
             journal.finish().await;
             let result = result.unwrap_or_else(|panic| resume_unwind(panic));

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::steps::{Journal, StepOptions};
+use crate::task_logs::SharedLog;
 use crate::{Error, Failure, Progress, Submit, Task, Update, Uuid};
 
 /// The cost of the work on a task so far, by unit.
@@ -39,6 +40,7 @@ pub struct Job {
     pub(super) progress: Arc<watch::Sender<Option<Progress>>>,
     pub(super) used: Usage,
     pub(super) options: StepOptions,
+    pub(super) log: Option<SharedLog>,
     pub(crate) journal: Arc<Journal>,
 }
 
@@ -49,6 +51,7 @@ impl Job {
             progress: Arc::default(),
             used: Usage::default(),
             options: StepOptions::default(),
+            log: None,
             journal: Arc::new(journal),
         }
     }

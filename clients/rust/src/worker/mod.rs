@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Claim, Client, Error};
+use crate::{Claim, Client, Error, TaskLogs};
 use handler::Handler;
 
 mod handler;
@@ -50,6 +50,8 @@ struct Settings {
     retry_delay: Option<Duration>,
     max_attempts: u32,
     time_limit: Option<Duration>,
+    /// `None` leaves the choice to the environment variable.
+    task_logs: Option<TaskLogs>,
 }
 
 impl Settings {
@@ -201,6 +203,13 @@ impl Worker {
         self
     }
 
+    /// Stores what handlers write to [`crate::task_log_writer`] as the logs of their attempts. The default is the value
+    /// of `CORNDOGS_TASK_LOGS` (`off`, `failed` or `all`), or else [`TaskLogs::Off`]. Batch handlers are not captured.
+    pub fn task_logs(mut self, attempts: TaskLogs) -> Self {
+        self.settings.task_logs = Some(attempts);
+        self
+    }
+
     /// Passes up to `size` tasks (1 to 1,000) to each call of the handler. A batch starts when it is full, or `linger`
     /// (at most a day, or 50 ms with an ordered queue) after its first task arrived. The concurrency and the time limit
     /// then apply to batches.
@@ -242,6 +251,7 @@ impl Worker {
     ///
     /// # Errors
     /// If the server rejects a claim, for example with [`Error::Invalid`] for a malformed name.
+    /// [`Error::Options`] if `CORNDOGS_TASK_LOGS` is invalid.
     pub async fn run_until<H, F, E>(
         self,
         stop: impl Future<Output = ()>,

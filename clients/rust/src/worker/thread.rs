@@ -14,7 +14,8 @@ use super::handler::Handler;
 use super::session::Session;
 use super::slots::Slots;
 use super::{Summary, Worker};
-use crate::Error;
+use crate::task_logs::{Attempts, send_logs};
+use crate::{Error, TaskLogs};
 
 /// Runs the worker until `stop` completes; `hurry` then ends the grace period early. Dropping the future ends the thread.
 pub async fn run(
@@ -61,13 +62,16 @@ async fn work(
     hurry: impl Future<Output = ()>,
 ) -> Result<(Summary, JoinSet<()>), Error> {
     let settings = worker.settings.resolve();
+    let logs = settings.task_logs.map_or_else(TaskLogs::from_env, Ok)?;
+    let logs = Arc::new(Attempts::new(logs));
     // Connections are bound to the runtime that creates them.
     let client = worker.client.nodes.options().clone().build()?;
     let (queues, addresses) = (settings.claim.queue_names(), client.addresses().join(", "));
     tracing::info!("started: claiming tasks of {queues} from {addresses}");
 
     let (grace, (sender, mut arrivals)) = (settings.grace, mpsc::unbounded_channel());
-    let session = Arc::new(Session::new(client, settings, sender));
+    let session = Arc::new(Session::new(client.clone(), settings, logs.clone(), sender));
+    let log_sender = tokio::spawn(send_logs(logs, client, session.exiting.clone()));
     let slots = Arc::new(Slots::new(session.clone(), handler, handlers));
     tokio::spawn(slots.clone().schedule());
     let mut rejected = tokio::spawn(session.clone().run());
@@ -100,5 +104,7 @@ async fn work(
             () = session.drained.cancelled(), if held.is_empty() && arrivals.is_empty() => break,
         }
     }
-    Ok((summary, session.close(rejected.abort_handle()).await))
+    let followers = session.close(rejected.abort_handle()).await;
+    _ = log_sender.await;
+    Ok((summary, followers))
 }

@@ -119,6 +119,12 @@ impl Journal {
         self.state().cancel.is_requested |= is_canceling;
     }
 
+    /// Whether a completion would archive the task as canceled, as far as the worker knows.
+    pub fn is_canceling(&self) -> bool {
+        let cancel = &self.state().cancel;
+        cancel.is_requested || cancel.was_raised || self.task.is_canceling
+    }
+
     pub fn cancel_requested(&self) -> bool {
         let cancel = &self.state().cancel;
         (cancel.is_requested || self.task.is_canceling) && !cancel.was_raised

@@ -84,6 +84,7 @@ impl HeldTask {
                     fallback_max_attempts: session.settings.max_attempts.into(),
                     ..StepOptions::default()
                 },
+                log: session.logs.open(&task),
                 journal: Arc::new(Journal::new(store, task.clone(), session.stopping.clone())),
             },
             abandoned: CancellationToken::new(),
@@ -203,6 +204,10 @@ impl HeldTask {
         };
         if matches!(end, TaskEnd::Lost) || self.run.has_outlived.load(Ordering::Relaxed) {
             self.follow_handler();
+        }
+        if let Some(log) = &self.job.log {
+            let has_completed = end == TaskEnd::Completed && !self.job.journal.is_canceling();
+            self.session.logs.end(log, has_completed);
         }
         end
     }

@@ -6,13 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 
-use super::HeldTask;
+use super::{HeldTask, PROGRESS_INTERVAL};
 use crate::convert::{to_s, truncate_utf8};
 use crate::failure::{MAX_MESSAGE_BYTES, MAX_RETRY_S};
 use crate::proto::work_act::Act;
 use crate::proto::{CompleteTaskRequest, ReleaseCause, ReleaseTaskRequest, RetryBackoff};
 use crate::steps::Uncaught;
-use crate::task_requests::complete_request;
+use crate::task_requests::{complete_request, extend_request};
 use crate::worker::handler::Fault;
 use crate::worker::job::Outcome;
 use crate::worker::session::MAX_REQUEST_BYTES;
@@ -189,7 +189,25 @@ impl HeldTask {
                 ..Default::default()
             }),
         };
-        self.end_lease(Act::Fail(request), TaskEnd::GivenBack).await
+        let progress = Box::pin(self.store_progress());
+        let failure = self.end_lease(Act::Fail(request), TaskEnd::GivenBack);
+        // A stream carries both in one message, in the order in which they are first polled.
+        if self.session.is_streaming() {
+            return tokio::join!(progress, failure).1;
+        }
+        progress.await;
+        failure.await
+    }
+
+    /// Sends the last progress with a lease extension, because the server keeps the periodic reports only in memory.
+    async fn store_progress(&self) {
+        let Some(progress) = self.job.progress.borrow().clone() else {
+            return;
+        };
+        let mut request = extend_request(&self.task, self.session.settings.lease);
+        request.progress = Some(progress.into());
+        let act = Act::Extend(request);
+        _ = self.session.send(&self.task, &act, PROGRESS_INTERVAL).await;
     }
 
     /// Releases an unfinished task, unless its lease is lost.

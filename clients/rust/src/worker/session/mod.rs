@@ -18,6 +18,7 @@ use crate::logging::throttle::LogThrottle;
 use crate::proto::WorkAnswer;
 use crate::proto::work_act::Act;
 use crate::retry::jittered;
+use crate::task_logs::Attempts;
 use crate::{Client, Error, Task, legacy, proto};
 
 mod abandoned;
@@ -50,6 +51,7 @@ pub struct Arrival {
 pub struct Session {
     pub client: Client,
     pub settings: Settings,
+    pub logs: Arc<Attempts>,
     /// Cancelled when the shutdown starts.
     pub stopping: CancellationToken,
     /// Cancelled once the shutdown has stopped all claims.
@@ -116,12 +118,14 @@ impl Session {
     pub fn new(
         client: Client,
         settings: Settings,
+        logs: Arc<Attempts>,
         arrivals: mpsc::UnboundedSender<Arrival>,
     ) -> Self {
         client.nodes.describe_worker(settings.capacity());
         Self {
             client,
             settings,
+            logs,
             stopping: CancellationToken::new(),
             drained: CancellationToken::new(),
             halted: CancellationToken::new(),
@@ -260,6 +264,10 @@ impl Session {
     /// Whether heartbeats must announce a shutdown. On a stream, the drain does.
     pub fn reports_stop(&self) -> bool {
         self.stopping.is_cancelled() && self.is_polling() && self.has("abandoned_handlers")
+    }
+
+    pub fn is_streaming(&self) -> bool {
+        self.state().transport == Transport::Streaming
     }
 
     pub fn is_polling(&self) -> bool {
