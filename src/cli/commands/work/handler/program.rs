@@ -81,8 +81,10 @@ impl Handler for Program {
             Some(()) = OptionFuture::from(self.time_limit.map(sleep)) => {
                 process.terminate(self.grace).await;
                 process.drain_stderr().await;
-                let cause = "the program exceeded its time limit";
-                (cause.to_owned(), stderr::cause_with_tail(cause, &process.said.lock()))
+                let limit = self.time_limit.unwrap_or_default();
+                let cause = format!("the program exceeded its time limit of {limit:?}");
+                let message = stderr::cause_with_tail(&cause, &process.said.lock());
+                (cause, message)
             }
             _ = interrupt => {
                 // A worker that was paused can notice the end of the lease before that of the program.
@@ -184,14 +186,16 @@ impl Program {
             // The program need not read all of its stdin.
             background::spawn(async move { _ = stdin.write_all(&payload).await });
         }
-        let said = Arc::default();
+        let (said, (stdout_order, stderr_order)) = (Arc::default(), streams::Order::pair());
         let listener = background::spawn(stderr::forward_and_capture(
             child.stderr.take(),
             Arc::clone(&said),
             log.clone(),
+            stderr_order,
         ));
         if let Some(stdout) = child.stdout.take_if(|_| !task.keep_result) {
-            background::spawn(streams::forward(stdout, &STDOUT, log.clone(), |_| {}));
+            let forward = streams::forward(stdout, &STDOUT, log.clone(), stdout_order, |_| {});
+            background::spawn(forward);
         }
         let printed = child
             .stdout

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::process::ChildStderr;
 
-use super::streams::forward;
+use super::streams::{Order, forward};
 use crate::cli::commands::work::logs::SharedLog;
 use crate::output::STDERR;
 
@@ -21,6 +21,7 @@ pub async fn forward_and_capture(
     stderr: Option<ChildStderr>,
     said: Arc<Mutex<Vec<u8>>>,
     log: Option<SharedLog>,
+    order: Order,
 ) {
     let keep_tail = |piece: &[u8]| {
         let mut said = said.lock();
@@ -30,7 +31,7 @@ pub async fn forward_and_capture(
         }
     };
     if let Some(stderr) = stderr {
-        forward(stderr, &STDERR, log, keep_tail).await;
+        forward(stderr, &STDERR, log, order, keep_tail).await;
     }
 }
 

@@ -1,7 +1,11 @@
 //! Forwards a program's stdout or stderr to the worker's own, and copies it to the attempt's log.
 
+use std::os::fd::AsFd;
+
 use futures::future::OptionFuture;
+use rustix::io::ioctl_fionread;
 use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
@@ -12,20 +16,61 @@ use crate::output::Output;
 /// The usual capacity of a pipe. A read then ends where a write ended, so the lines of concurrent programs stay whole.
 const READ_BYTES: usize = 64 << 10;
 
+/// A request to log the bytes that are in stdout's pipe. It is dropped once they are logged.
+type DrainRequest = oneshot::Sender<()>;
+
+/// Two pipes have no common order, and a busy stdout is read late. So that an error follows the output that preceded it,
+/// stderr is logged only after the bytes that are already in stdout's pipe.
+pub enum Order {
+    Stdout(mpsc::UnboundedReceiver<DrainRequest>),
+    Stderr(mpsc::UnboundedSender<DrainRequest>),
+}
+
+impl Order {
+    /// Returns the ends for stdout and for stderr.
+    pub fn pair() -> (Self, Self) {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        (Self::Stdout(receiver), Self::Stderr(sender))
+    }
+
+    async fn next_request(&mut self) -> Option<DrainRequest> {
+        match self {
+            Self::Stdout(requests) => requests.recv().await,
+            Self::Stderr(_) => None,
+        }
+    }
+
+    /// Returns immediately if stdout is closed or isn't logged.
+    async fn wait_for_stdout(&self) {
+        if let Self::Stderr(requests) = self {
+            let (request, drained) = oneshot::channel();
+            _ = requests.send(request);
+            _ = drained.await;
+        }
+    }
+}
+
 /// Runs until the last process closes the stream, which may be long after the attempt has ended.
 pub async fn forward(
-    mut stream: impl AsyncRead + Unpin,
+    mut stream: impl AsyncRead + AsFd + Unpin,
     output: &Output,
     log: Option<SharedLog>,
+    mut order: Order,
     mut inspect: impl FnMut(&[u8]),
 ) {
     let (mut piece, mut lines) = (Vec::with_capacity(READ_BYTES), Lines::default());
+    let (mut request, mut unread) = (None, 0);
     loop {
+        request.take_if(|_| unread == 0);
         let delay = lines
             .flush_at
             .map(|at| at.saturating_sub(clock::monotonic()));
         tokio::select! {
             biased;
+            Some(next) = order.next_request(), if request.is_none() => {
+                (request, unread) = (Some(next), ioctl_fionread(&stream).unwrap_or(0));
+                continue;
+            }
             read = stream.read_buf(&mut piece) => if !matches!(read, Ok(1..)) {
                 break;
             },
@@ -38,14 +83,18 @@ pub async fn forward(
         _ = output.write(&piece);
         inspect(&piece);
         if let Some(log) = &log {
+            order.wait_for_stdout().await;
             let now = (clock::wall_ns(), clock::monotonic());
             lines.push(&piece, now, &mut log.lock().pages);
         }
+        unread = unread.saturating_sub(piece.len() as u64);
         piece.clear();
         // A flood must not delay heartbeats.
         yield_now().await;
     }
     if let Some(log) = log {
+        // The worker's note about a failure follows the end of stderr.
+        order.wait_for_stdout().await;
         lines.finish(&mut log.lock().pages);
     }
 }
