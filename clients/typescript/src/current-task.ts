@@ -8,12 +8,14 @@ import type * as wire from "./wire.js";
  */
 export const CURRENT = Symbol.for("corndogs.current");
 
-/** The part of a running attempt that submits use. */
+/** The part of a running attempt that submits and loggers use. */
 export interface CurrentAttempt {
   readonly task: wire.Task;
   /** The submissions that the handler has built, but not passed to anything yet. */
   readonly unused: Set<object>;
   readonly hasReturned: boolean;
+  /** Set if the worker captures task logs. */
+  readonly log?: { write(record: string): void };
 }
 
 /** Timers and connections that a handler created keep its context, but no longer belong to it once it has returned. */

@@ -216,6 +216,12 @@ const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
       await sleep((s * 1000) / times);
     }
   },
+  log: async ({ text, times = 1 }) => {
+    for (let number = 0; number < times; number++) {
+      console.error(text, number);
+      await sleep(0);
+    }
+  },
   submit: async ({ queue, unique_key }) => void (await client.submit(act, { steps: [] }, { queue, unique: unique_key })),
   next: ({ queue, times = 0 }, { next }) => {
     const metadata = Object.fromEntries(Array.from({ length: times }, (_, number) => [`key${number}`, "value"]));

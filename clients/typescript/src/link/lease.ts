@@ -22,10 +22,13 @@ import {
 } from "./messages.js";
 import type { Session } from "./session.js";
 import type { Reply } from "./stream.js";
+import type { TaskLogs } from "./task-logs.js";
 
 const LOST = "the task was canceled, or its lease was lost";
 
 const PROGRESS_INTERVAL_MS = 1000;
+/** How long a failure may wait for the last progress to be stored. */
+const LAST_PROGRESS_MS = 2000;
 /** The backoff while a queue or the server's disk is full. */
 const FULL_FIRST_MS = 50;
 const FULL_MAX_MS = 2000;
@@ -43,6 +46,7 @@ export interface LeaseOwner {
   readonly setup: Setup;
   readonly log: Logger;
   readonly session: Session;
+  readonly logs: TaskLogs | undefined;
   /** The number of leases in each state. */
   readonly counts: Record<State, number>;
   /** `halted` once the grace period has expired. */
@@ -67,6 +71,8 @@ export class Lease {
   /** The progress that the handler has reported, but that has not been sent to the server yet. */
   progress: wire.Progress | undefined;
   used: wire.Amounts | undefined;
+  /** Whether the server has accepted the completion. */
+  hasCompleted = false;
   /** When a handler that has outlived this attempt counts as abandoned. */
   abandonAt = Infinity;
   /** Set if the server takes reports about the handler. */
@@ -87,6 +93,7 @@ export class Lease {
   #until: number;
   #extendAt: number;
   #reportAt = 0;
+  #lastProgress: wire.Progress | undefined;
   #timeLimit: NodeJS.Timeout | undefined;
 
   /** Without a cell, the lease is already over. */
@@ -120,6 +127,11 @@ export class Lease {
 
   toString(): string {
     return nameOf(this.task);
+  }
+
+  record({ progress, used }: { progress?: wire.Progress; used?: wire.Amounts }): void {
+    if (progress) this.progress = this.#lastProgress = progress;
+    if (used) this.used = used;
   }
 
   #deadline(): bigint {
@@ -190,6 +202,7 @@ export class Lease {
       const message = `the attempt exceeded its time limit of ${limitMs / 1000} s`;
       if (!this.#isLost) this.#owner.log.error(`${this}, attempt ${this.task.attempt}: failed: ${message}`);
       this.#abort(message, "TimeoutError");
+      this.#owner.logs?.sendSoon(this.id);
       void this.end({ fail: { message, errorDetails: { errorType: "TimeoutError", location: "", stackTrace: "" } } }, fallback);
     }, limitMs);
   }
@@ -307,13 +320,24 @@ export class Lease {
     for (;;) {
       const hadExpired = this.#hasExpired;
       const { error } = await this.#sendUntilItFits("complete", fields);
+      this.hasCompleted = !error;
       const isOutage = error?.code === "unavailable" && !isFull(error) && error.reason !== "gateway";
       if (isOutage && this.#owner.phase === "running") await sleep(FULL_FIRST_MS);
       else if (!isLeaseLost(error) || hadExpired || !this.#hasExpired) return error;
     }
   }
 
-  #fail(fail: wire.Fail, { fallbackBackoff = {}, fallbackMaxAttempts }: wire.Fallback = {}): Promise<CorndogsError | undefined> {
+  async #fail(
+    fail: wire.Fail,
+    { fallbackBackoff = {}, fallbackMaxAttempts }: wire.Fallback = {},
+  ): Promise<CorndogsError | undefined> {
+    if (this.#lastProgress) {
+      // With `onlyProgress`, the server has kept it only in memory.
+      const fields = { progress: this.#lastProgress, timeout: this.#owner.setup.leaseS };
+      // A stream keeps the order, so both share a message.
+      if (this.#owner.session.stream.isRunning) void this.#send("extend", fields, this.#until);
+      else await this.#send("extend", fields, now() + LAST_PROGRESS_MS);
+    }
     return this.#report("fail", { ...fail, fallbackMaxAttempts, ...(!fail.retryAfter && { fallbackBackoff }) });
   }
 

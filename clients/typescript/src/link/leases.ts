@@ -22,6 +22,7 @@ import {
 } from "./messages.js";
 import { Session } from "./session.js";
 import type { Holder } from "./stream.js";
+import { TaskLogs } from "./task-logs.js";
 
 /** Without a fixed prefetch, waiting tasks are released to other workers once the event loop has been blocked for this long. */
 const BLOCKED_MS = 2000;
@@ -38,6 +39,7 @@ export class Leases implements Holder, LeaseOwner {
   readonly setup: Setup;
   readonly log: Logger;
   readonly session: Session;
+  readonly logs: TaskLogs | undefined;
   readonly send: (message: ToProgram) => void;
   readonly counts = { held: 0, suspending: 0, reporting: 0, completing: 0, over: 0 };
   phase: LeaseOwner["phase"] = "running";
@@ -67,6 +69,7 @@ export class Leases implements Holder, LeaseOwner {
     this.log = log;
     this.send = send;
     this.session = new Session(setup, nodes, log, this);
+    this.logs = setup.logs && new TaskLogs(setup.logs, nodes, log);
     this.#slotCounts = this.session.abandoned;
     const tickMs = Math.min(250, (setup.leaseS * 1000) / 12);
     setInterval(() => this.#tick(tickMs), tickMs);
@@ -221,13 +224,17 @@ export class Leases implements Holder, LeaseOwner {
         const lease = this.#find(outcome.id);
         this.#abandoned.delete(outcome.id);
         lease?.run?.end(message.endedAt);
-        void lease?.end(outcome, message.fallback);
+        const ending = lease?.end(outcome, message.fallback);
+        if (ending && this.logs && outcome.complete && !outcome.isCanceled)
+          void ending.then(() => this.logs?.end(outcome.id, Boolean(lease?.hasCompleted)));
+        else this.logs?.end(outcome.id, false);
       }
       this.#demand = message.demand ?? this.#demand;
       this.session.wake();
     } else if (message.kind === "limit") {
       for (const id of message.ids) this.#byId.get(id)?.limit(message.limitMs, message.fallback);
-    } else if (message.kind === "report") Object.assign(this.#byId.get(message.id) ?? {}, message.report);
+    } else if (message.kind === "report") this.#byId.get(message.id)?.record(message.report);
+    else if (message.kind === "output") this.logs?.write(message);
     else if (message.kind === "abandoned") this.#abandon(message);
     else if (message.kind === "pong") this.#onPong();
     else if (message.kind === "step") void this.#step(message);

@@ -87,7 +87,9 @@ function end(error?: CorndogsError): void {
   const refusal = error && { code: error.code, message: error.message, reason: error.reason };
   const graceLeftMs = hurried.isSet ? 0 : graceEndsAt - now();
   tell({ kind: "ended", bySignal, refusal, isFollowing: following.length > 0, graceLeftMs });
-  void Promise.all([detached.promise, ...following]).then(() => tell({ kind: "idle" }));
+  void Promise.all([detached.promise, ...following])
+    .then(() => leases.logs?.flush())
+    .then(() => tell({ kind: "idle" }));
   if (!bySignal) return;
   setTimeout(() => {
     if (detached.isSet) return;
@@ -107,6 +109,7 @@ async function run(): Promise<void> {
   }
   log.info(`started: claiming tasks of ${setup.queues.join(", ")} from ${settings.addresses.join(", ")}`);
   await Promise.race([leases.session.run(), stopping.promise]).finally(() => leases.shutDown(hurried.promise));
+  await leases.logs?.flush();
 }
 
 parentPort?.on("message", (message: ToLink) => {

@@ -25,6 +25,29 @@ export interface Setup {
   healthAddress: { port: number; host?: string } | undefined;
   /** The memory of the worker's `Vitals`. */
   vitals?: SharedArrayBuffer;
+  /** Unset if task logs are off. */
+  logs: LogSetup | undefined;
+}
+
+export interface LogSetup {
+  keepsAll: boolean;
+  /** In shared memory: the size of the output that the link thread has not received yet. */
+  backlog: Int32Array;
+}
+
+/** Lines that a handler has logged. */
+export interface Output {
+  kind: "output";
+  id: number;
+  task: Pick<wire.Task, "uuid" | "attempt">;
+  text: string;
+  /** The size of the gap before the text. */
+  omittedBytes: number;
+}
+
+/** Includes the overhead of a message. */
+export function backlogOf(text: string): number {
+  return text.length + 256;
 }
 
 /**
@@ -64,11 +87,13 @@ export interface Refusal {
   reason?: string;
 }
 
-/** Has at most one field. Without any, the task is released unfinished. */
+/** Has at most one of the first three fields. Without any, the task is released unfinished. */
 export interface Outcome {
   complete?: wire.Complete;
   fail?: wire.Fail;
   release?: wire.Release;
+  /** Whether the server archives the completion as a cancellation. */
+  isCanceled?: boolean;
 }
 
 /** Claimed tasks, with consecutive ids. */
@@ -120,6 +145,7 @@ export type ToProgram =
   | { kind: "idle" };
 
 export type ToLink =
+  | Output
   /** `demand` is the number of tasks that the slots want since the start. */
   | { kind: "end"; outcomes: (Outcome & { id: number })[]; fallback?: wire.Fallback; demand?: number; endedAt?: number }
   | { kind: "limit"; ids: number[]; limitMs: number; fallback?: wire.Fallback }

@@ -5,6 +5,7 @@ import { seconds } from "../duration.js";
 import { Dead, describe, InvalidValue, RetryAfter, StepFailed, Suspended } from "../errors.js";
 import {
   type HeldTask,
+  type LogSetup,
   nameOf,
   now,
   type Outcome,
@@ -18,6 +19,7 @@ import { truncate } from "../platform.js";
 import * as wire from "../wire.js";
 import { detailsOf, framesOf } from "./error-details.js";
 import { Attempt, type Listener } from "./job.js";
+import { LogWriter } from "./log-capture.js";
 import { UnknownWinner } from "./races.js";
 import { argumentsOf, type Batch, type Handlers, type Item, type Registration, type Returned } from "./registry.js";
 
@@ -31,6 +33,7 @@ export interface WorkerContext {
   readonly handlers: Handlers;
   readonly log: Logger;
   readonly stopping: AbortSignal;
+  readonly logs: LogSetup | undefined;
   send(message: ToLink): void;
   confirmStarts(ids: number[], maxAttempts: number): Promise<void>;
   step(id: number, task: wire.Task, operation: StepOperation): Promise<wire.Answer>;
@@ -118,6 +121,7 @@ class TaskRunner implements Listener, Item {
   step: Listener["step"];
   readonly #context: WorkerContext;
   readonly #held: HeldTask;
+  #log: LogWriter | undefined;
   #reportedAt = -Infinity;
   #progress: wire.Progress | undefined;
   #reportTimer: NodeJS.Timeout | undefined;
@@ -170,6 +174,9 @@ class TaskRunner implements Listener, Item {
     const deadline = take(this.#held);
     if (this.registration && now() < deadline) {
       recordStart(this.#held, this.registration.fallback?.fallbackMaxAttempts);
+      const { logs } = this.#context;
+      if (logs && !this.registration.batch)
+        this.attempt.log = this.#log = new LogWriter(this.#held, logs, (output) => this.#context.send(output));
       return true;
     }
     if (deadline) this.#context.send({ kind: "end", outcomes: [{ release: {}, ...this.outcome }] });
@@ -178,7 +185,6 @@ class TaskRunner implements Listener, Item {
 
   async finish({ definition }: Registration, returned: Returned): Promise<void> {
     const { attempt } = this;
-    clearTimeout(this.#reportTimer);
     if ("error" in returned) {
       if (returned.error instanceof UnknownWinner) this.#decline(returned.error, "RELEASE_CAUSE_INVALID_ARGUMENTS");
       else if (!attempt.isAborted && !(returned.error instanceof Suspended))
@@ -186,11 +192,15 @@ class TaskRunner implements Listener, Item {
     } else if (!(attempt.isAborted && attempt.hasReadSignal)) {
       try {
         this.outcome.complete = await attempt.completion(definition, returned.value);
+        if (attempt.isCanceled) this.outcome.isCanceled = true;
       } catch (error) {
         // A retry would repeat the finished work, and build the same invalid tasks.
         this.outcome.fail = { ...this.#failed(error), retryAfter: -1 };
       }
     }
+    if (this.outcome.fail && this.#reportTimer) this.#report();
+    clearTimeout(this.#reportTimer);
+    this.#log?.close();
     attempt.hasReturned = true;
   }
 

@@ -152,6 +152,7 @@ export class Attempt implements CurrentAttempt {
   #shown: Task | undefined;
   readonly unused = new Set<Submission>();
   fallback: wire.Fallback | undefined;
+  log: CurrentAttempt["log"];
   hasReturned = false;
   /** Whether the handler could have noticed an abort. */
   hasReadSignal = false;
@@ -185,6 +186,10 @@ export class Attempt implements CurrentAttempt {
     Object.defineProperty(members, ATTEMPT, { value: this });
     for (const [name, getter] of Attempt.#getters) Object.defineProperty(members, name, getter);
     this.job = members as Job;
+  }
+
+  get isCanceled(): boolean {
+    return Boolean(this.task.isCanceling || this.#durable?.cancellation.wasThrown);
   }
 
   abort(why: string, name = "AbortError"): void {

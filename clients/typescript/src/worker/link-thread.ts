@@ -11,6 +11,7 @@ import { NOT_RUNNING, PULSE_MS, Vitals } from "../link/health.js";
 import {
   CLEAN_UP_MS,
   DUPLICATE_SIGNAL_MS,
+  type LogSetup,
   type Setup,
   SIGNALS,
   type StepAnswer,
@@ -22,6 +23,7 @@ import type { Logger } from "../log.js";
 import type * as wire from "../wire.js";
 import type { WorkerContext } from "./handler.js";
 import { source } from "./link-source.js";
+import { captureConsole } from "./log-capture.js";
 import type { Handlers } from "./registry.js";
 import { Slots } from "./slots.js";
 
@@ -60,6 +62,7 @@ export class LinkThread implements WorkerContext {
   readonly handlers: Handlers;
   readonly log: Logger;
   readonly stopping: AbortSignal;
+  readonly logs: LogSetup | undefined;
   /** Rejects if the server rejects the worker. */
   readonly ended: Promise<void>;
   readonly #thread: Thread;
@@ -82,6 +85,8 @@ export class LinkThread implements WorkerContext {
     this.log = client.connection.log;
     this.stopping = this.#stopper.signal;
     setMaxListeners(0, this.stopping);
+    this.logs = setup.logs;
+    if (setup.logs) captureConsole();
     const handlesSignals = setup.handlesSignals && isMainThread;
     this.#handlesSignals = handlesSignals;
     this.#maxAbandoned = setup.maxAbandoned;

@@ -5,6 +5,7 @@ import type { Client } from "../client.js";
 import { MAX_TIMER_MS, milliseconds, type Span, seconds } from "../duration.js";
 import { NOT_RUNNING } from "../link/health.js";
 import { MAX_HELD, type Setup } from "../link/messages.js";
+import { environmentVariable } from "../platform.js";
 import { checkNames } from "../requests.js";
 import type { TaskDefinition } from "../types.js";
 import type { Job } from "./job.js";
@@ -71,6 +72,11 @@ export interface WorkerOptions {
   grace?: Span;
   /** The name shown in the dashboard. Default: the hostname and the process id. */
   name?: string;
+  /**
+   * Stores what handlers write to `console` or to a `taskLogStream` as the logs of their attempts. `"failed"` discards the
+   * log of an attempt that completes its task. Default: the environment variable `CORNDOGS_TASK_LOGS`, or else `"off"`.
+   */
+  logs?: "off" | "failed" | "all";
   around?: Around;
   /** Called after a task's final failure, once the server has confirmed it. It is not called if the worker crashes. */
   onDead?: DeadHook;
@@ -84,9 +90,16 @@ export interface WorkerOptions {
 }
 
 const OPTIONS =
-  "concurrency prefetch timeLimit maxAbandoned queues queueWeights lease grace name around onDead healthPort healthHost".split(
+  "concurrency prefetch timeLimit maxAbandoned queues queueWeights lease grace name logs around onDead healthPort healthHost".split(
     " ",
   );
+
+function logModeOf({ logs }: WorkerOptions): string {
+  const name = logs === undefined ? "CORNDOGS_TASK_LOGS" : "logs";
+  const value = logs === undefined ? (environmentVariable(name) ?? "off") : logs;
+  if (typeof value === "string" && /^(off|failed|all)$/i.test(value)) return value.toLowerCase();
+  throw new RangeError(`${name}: must be "off", "failed" or "all", got ${describe(value)}`);
+}
 
 function healthAddressOf({ healthPort: port, healthHost: host }: WorkerOptions): Setup["healthAddress"] {
   if (port === undefined) return undefined;
@@ -108,6 +121,7 @@ export class Worker {
   readonly #setup: Pick<Setup, "name" | "concurrency" | "maxAbandoned" | "leaseS" | "graceMs" | "instance" | "queueWeights">;
   readonly #healthAddress: Setup["healthAddress"];
   readonly #prefetch: number | "auto";
+  readonly #logMode: string;
   readonly #queues: readonly string[] | undefined;
   #thread: LinkThread | undefined;
 
@@ -134,6 +148,7 @@ export class Worker {
     this.#healthAddress = healthAddressOf(options);
     if (options.healthHost && !this.#healthAddress) client.connection.warn("healthHost has no effect without healthPort");
     this.#prefetch = prefetch;
+    this.#logMode = logModeOf(options);
     this.#queues = options.queues && [options.queues].flat();
   }
 
@@ -183,6 +198,10 @@ export class Worker {
       prefetch: this.#prefetch === "auto" && this.handlers.batchRules().some(Boolean) ? 0 : this.#prefetch,
       handlesSignals: !signal,
       healthAddress: this.#healthAddress,
+      logs:
+        this.#logMode === "off"
+          ? undefined
+          : { keepsAll: this.#logMode === "all", backlog: new Int32Array(new SharedArrayBuffer(4)) },
       largestBatch: Math.max(...this.handlers.batchRules().map((rule) => rule?.size ?? 1)),
     });
     const stop = () => thread.send({ kind: "stop", hurry: false });

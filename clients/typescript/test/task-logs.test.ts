@@ -1,0 +1,109 @@
+/** The task logs of TypeScript, beyond the rows that all clients share. */
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { after, type TestContext, test } from "node:test";
+import { Client, defineTask } from "corndogs-client";
+import { startServer } from "corndogs-client/testing";
+import { type Job, taskLogMeta, taskLogStream, Worker } from "corndogs-client/worker";
+import { LogPages } from "../src/link/log-pages.js";
+import type { HeldTask, Output } from "../src/link/messages.js";
+import { LogWriter } from "../src/worker/log-capture.js";
+import { recorder, until, working } from "./helpers.js";
+
+const server = await startServer();
+after(() => server.stop());
+const client = new Client(server.address, { logger: recorder() });
+const define = (name: string, options = {}) => defineTask(name, { queue: name, maxAttempts: 1, ...options });
+
+/** Returns a task's log once it matches, with `TIME` for each timestamp. */
+function logOf({ uuid }: { uuid: string }, pattern: RegExp): Promise<string> {
+  return until(async () => {
+    const url = `http://${server.address}/corndogs.v1alpha1.CorndogsService/ReadTaskLogs`;
+    const request = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify({ uuid }) };
+    const { segments = [] } = (await (await fetch(url, request)).json()) as { segments?: { text?: string }[] };
+    const log = segments.map(({ text }) => text).join("");
+    return pattern.test(log) ? log.replace(/^\d{4}-\d\d-\d\dT[\d:]{8}\.\d{3}Z/gm, "TIME") : undefined;
+  });
+}
+
+function start(t: TestContext, code: string): void {
+  const imports = 'import { Client, defineTask } from "corndogs-client"; import { Worker } from "corndogs-client/worker";';
+  const options = { cwd: import.meta.dirname, env: { ...process.env, CORNDOGS_ADDRESS: server.address } };
+  const child = spawn(process.execPath, ["--input-type=module", "-e", imports + code], { ...options, stdio: "ignore" });
+  t.after(() => child.kill("SIGKILL"));
+}
+
+test("a handler that blocks the event loop has its log, as the application has redacted it", async (t) => {
+  start(
+    t,
+    `const { warn } = console;
+    console.warn = (text) => warn(text.replace("hunter2", "***"));
+    new Worker(new Client(), { logs: "failed" }).handle(defineTask("blocks", { queue: "blocks" }), () => {
+      console.log("%d rows\\nof", 7, { table: "users" });
+      console.warn("password hunter2");
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+    }).run();`,
+  );
+  const log = await logOf(await client.submit(define("blocks")), /password/);
+  assert.equal(log, "TIME 7 rows\nof { table: 'users' }\nTIME WARN password ***\n");
+});
+
+test("the stream stores invalid and unterminated text, and a delayed record goes to the attempt that logged it", async (t) => {
+  const [stream, delayed, task] = [taskLogStream(), [] as object[], define("stream")];
+  const handler = async () => {
+    if (delayed.push({ ...taskLogMeta, [Symbol.for("message")]: "delayed" }) === 1) return until(() => delayed.length === 2);
+    for (const chunk of [delayed[0], Buffer.from([0x61, 0xff]), "b\ud800\n"]) stream.write(chunk);
+    return undefined;
+  };
+  working(t, new Worker(client, { logs: "all" }).handle(task, handler));
+  const first = await client.submit(task);
+  await until(() => delayed.length === 1);
+  assert.equal(await logOf(await client.submit(task), /b/), "TIME a\ufffd\nTIME b\ufffd\n");
+  assert.equal(await logOf(first, /delayed/), "TIME delayed\n");
+});
+
+test("the mode failed keeps the log of a handler that returns after a cancellation", async (t) => {
+  const [stream, task] = [taskLogStream(), define("canceled", { handlesCancel: true })];
+  const handler = async (_: unknown, job: Job) => {
+    // The server lets a handler clean up only after its first step.
+    await job.step("first", () => 1);
+    stream.write("started");
+    await until(() => {
+      job.report(1);
+      return job.cancelRequested;
+    });
+    await job.step("next", () => 1).catch(() => stream.write("cleaned up"));
+  };
+  working(t, new Worker(client, { logs: "failed" }).handle(task, handler));
+  const submitted = await client.submit(task);
+  await logOf(submitted, /started/);
+  await client.cancel(submitted);
+  assert.equal(await logOf(submitted, /cleaned up/), "TIME started\nTIME cleaned up\n");
+});
+
+test("a flood that outruns the link thread is bounded, keeps its start and its end, and counts the gap", () => {
+  const [pages, setup] = [new LogPages(), { keepsAll: true, backlog: new Int32Array(1) }];
+  const outputs: Output[] = [];
+  const writer = new LogWriter({ id: 0, task: {} } as HeldTask, setup, (output) => outputs.push(output));
+  for (let line = 0; line < 10_000; line++) writer.write(String(line).padStart(974, "."));
+  writer.close();
+  assert.ok(outputs.reduce((sum, { text }) => sum + text.length, 0) < 2_000_000);
+  for (const { text, omittedBytes } of outputs) {
+    if (omittedBytes) pages.skip(omittedBytes);
+    pages.append(text);
+  }
+  const [first, last] = [pages.unsent[0], pages.unsent.at(-1)];
+  assert.equal(pages.unsent.length, 16);
+  assert.match(first?.text ?? "", /^\S+ \.+0\n/);
+  assert.match(last?.text ?? "", /\.9999\n$/);
+  assert.equal(Number(last?.offset) + Number(last?.bytes), 10_000_000);
+});
+
+test("the option wins over the environment variable, and an invalid value names its source", (t) => {
+  process.env.CORNDOGS_TASK_LOGS = "yes";
+  t.after(() => delete process.env.CORNDOGS_TASK_LOGS);
+  assert.throws(() => new Worker(client), /CORNDOGS_TASK_LOGS: must be "off", "failed" or "all", got "yes"/);
+  assert.throws(() => new Worker(client, { logs: true as never }), /logs: must be .* got true/);
+  assert.doesNotThrow(() => new Worker(client, { logs: "off" }));
+});
