@@ -27,54 +27,29 @@ class Shop(Node):
         return self
 
     @contextlib.contextmanager
-    def background(
-        self, name: str, *words: str, **variables: str
-    ) -> Iterator[subprocess.Popen[bytes]]:
+    def background(self, name: str, *words: str, **variables: str) -> Iterator[subprocess.Popen[bytes]]:
         env = environment(CORNDOGS_ADDRESS=self.address[1], **variables)
-        with open(self.home / f"{name}.out", "wb") as out, open(
-            self.home / f"{name}.err", "wb"
-        ) as err:
-            process = subprocess.Popen(
-                [BINARY, *words], env=env, cwd=self.home, stdout=out, stderr=err
-            )
+        with open(self.home / f"{name}.out", "wb") as out, open(self.home / f"{name}.err", "wb") as err:
+            process = subprocess.Popen([BINARY, *words], env=env, cwd=self.home, stdout=out, stderr=err)
         try:
             yield process
         finally:
             process.kill()
             process.wait()
 
-    def worker(
-        self, options: str, script: str, **variables: str
-    ) -> contextlib.AbstractContextManager[subprocess.Popen[bytes]]:
-        words = [
-            "work",
-            "-q",
-            "q",
-            "--worker",
-            "w1",
-            *options.split(),
-            "--",
-            "sh",
-            "-c",
-            script,
-        ]
+    def worker(self, options: str, script: str, **variables: str) -> contextlib.AbstractContextManager[subprocess.Popen[bytes]]:
+        words = ["work", "-q", "q", "--worker", "w1", *options.split(), "--", "sh", "-c", script]
         return self.background("worker", *words, **variables)
 
     def read(self, name: str) -> str:
         return (self.home / name).read_text(errors="replace")
 
     def ended(self, uuid: str, status: str) -> dict:
-        until(
-            lambda: self.call("GetTask", uuid=uuid)["status"] == status,
-            f"the status {status}",
-        )
+        until(lambda: self.call("GetTask", uuid=uuid)["status"] == status, f"the status {status}")
         return self.call("GetTask", uuid=uuid)
 
     def stored(self, uuid: str) -> str:
-        return "".join(
-            one.get("text", "")
-            for one in self.call("ReadTaskLogs", uuid=uuid).get("segments", [])
-        )
+        return "".join(one.get("text", "") for one in self.call("ReadTaskLogs", uuid=uuid).get("segments", []))
 
     def shown(self, uuid: str, last_words: str) -> list[str]:
         until(lambda: last_words in self.stored(uuid), f"{last_words} in the log")
@@ -95,9 +70,7 @@ def shop(server: Server, tmp_path: Path) -> Shop:
     return Shop(server.port, tmp_path).wait_for_version()
 
 
-def test_each_attempt_is_shown_under_its_outcome_and_output_still_reaches_the_worker(
-    shop: Shop,
-) -> None:
+def test_each_attempt_is_shown_under_its_outcome_and_output_still_reaches_the_worker(shop: Shop) -> None:
     uuid = shop.submit("q", maxAttempts=2)
     script = "echo out $CORNDOGS_TASK_ATTEMPT; [ $CORNDOGS_TASK_ATTEMPT = 2 ] || { echo declined >&2; exit 3; }"
     with shop.worker("--logs all", script) as worker:
@@ -105,69 +78,40 @@ def test_each_attempt_is_shown_under_its_outcome_and_output_still_reaches_the_wo
         stop(worker)
     lines = shop.shown(uuid, "out 2")
     assert lines[0] == "==> attempt 1 on w1: failed: declined"
-    assert sorted(lines[1:4]) == [
-        "corndogs: attempt 1 failed: exit status: 3",
-        "declined",
-        "out 1",
-    ]
+    assert sorted(lines[1:4]) == ["corndogs: attempt 1 failed: exit status: 3", "declined", "out 1"]
     assert lines[4:] == ["==> attempt 2 on w1: completed", "out 2"]
-    assert shop.read("worker.out") == "out 1\nout 2\n" and "declined\n" in shop.read(
-        "worker.err"
-    )
+    assert shop.read("worker.out") == "out 1\nout 2\n" and "declined\n" in shop.read("worker.err")
 
-    assert (
-        STAMP.sub("", shop.text("task", "logs", uuid, "--attempt", "2")).splitlines()
-        == lines[4:]
-    )
-    assert (
-        b"attempt 3 has no log"
-        in shop.run("task", "logs", uuid, "--attempt", "3", code=FAILED).stderr
-    )
+    assert STAMP.sub("", shop.text("task", "logs", uuid, "--attempt", "2")).splitlines() == lines[4:]
+    assert b"attempt 3 has no log" in shop.run("task", "logs", uuid, "--attempt", "3", code=FAILED).stderr
     shown = shop.json("task", "logs", uuid)
     logs = shown.pop("logs")
     assert shown == shop.json("task", "history", uuid)
-    assert [log["attempt"] for log in logs] == [1, 2] and STAMP.match(
-        logs[1]["segments"][0]["text"]
-    )
+    assert [log["attempt"] for log in logs] == [1, 2] and STAMP.match(logs[1]["segments"][0]["text"])
 
 
-def test_failed_mode_shows_a_running_attempt_and_deletes_it_on_completion(
-    shop: Shop,
-) -> None:
+def test_failed_mode_shows_a_running_attempt_and_deletes_it_on_completion(shop: Shop) -> None:
     uuid = shop.submit("q", keepResult=True)
-    with shop.worker(
-        "",
-        f"printf 42; printf waiting >&2; {wait_for_file('go')}",
-        CORNDOGS_TASK_LOGS="Failed",
-    ):
-        assert shop.shown(uuid, "waiting") == [
-            "==> attempt 1 on w1: running",
-            "waiting",
-        ]
+    with shop.worker("", f"printf 42; printf waiting >&2; {wait_for_file('go')}", CORNDOGS_TASK_LOGS="Failed"):
+        assert shop.shown(uuid, "waiting") == ["==> attempt 1 on w1: running", "waiting"]
         (shop.home / "go").touch()
         assert shop.ended(uuid, "completed")["result"] == "NDI="
         until(lambda: not shop.stored(uuid), "the deletion")
 
 
-def test_without_the_option_stdout_is_inherited_and_a_time_limit_reports_stderr(
-    shop: Shop,
-) -> None:
+def test_without_the_option_stdout_is_inherited_and_a_time_limit_reports_stderr(shop: Shop) -> None:
     uuid = shop.submit("q", maxAttempts=1)
     script = f"[ -f /dev/stdout ] && echo inherited; seq 2000 >&2; echo connecting >&2; {HANG}"
     with shop.worker("--time-limit 2s", script) as worker:
         error = shop.ended(uuid, "dead")["task"]["lastError"]
         stop(worker)
-    assert error.startswith(
-        "the program exceeded its time limit of 2s;"
-    ) and error.endswith("2000\nconnecting")
+    assert error.startswith("the program exceeded its time limit of 2s;") and error.endswith("2000\nconnecting")
     assert shop.read("worker.out") == "inherited\n"
     assert shop.json("task", "logs", uuid) == shop.json("task", "history", uuid)
     assert re.search(r"claimed +1 +w1", shop.text("task", "logs", uuid))
 
 
-def test_last_words_survive_sigkill_of_the_program_and_of_the_worker(
-    shop: Shop,
-) -> None:
+def test_last_words_survive_sigkill_of_the_program_and_of_the_worker(shop: Shop) -> None:
     killed = shop.submit("q", maxAttempts=1, payload="kill -9 $$")
     with shop.worker("--logs failed", 'printf "last words"; eval "$(cat)"') as worker:
         assert "last words" in shop.shown(killed, "SIGKILL")
@@ -177,9 +121,7 @@ def test_last_words_survive_sigkill_of_the_program_and_of_the_worker(
     assert shop.shown(hung, "words")[1:] == ["last words"]
 
 
-def test_process_that_outlives_the_program_delays_no_outcome_and_still_logs(
-    shop: Shop,
-) -> None:
+def test_process_that_outlives_the_program_delays_no_outcome_and_still_logs(shop: Shop) -> None:
     uuid = shop.submit("q")
     daemon = f"setsid timeout {PATIENCE} sh -c 'touch left; {wait_for_file('go')}; echo late' &"
     with shop.worker("--logs all", f"{daemon} {wait_for_file('left')}; echo early"):
@@ -190,18 +132,12 @@ def test_process_that_outlives_the_program_delays_no_outcome_and_still_logs(
 
 def test_control_characters_are_escaped_and_a_flood_shows_its_gap(shop: Shop) -> None:
     uuid = shop.submit("q")
-    with shop.worker(
-        "--logs all", r"printf '\033[2J\377\t<b>\r\n10%%\r99%%\n'; seq 100000 119999"
-    ) as worker:
+    with shop.worker("--logs all", r"printf '\033[2J\377\t<b>\r\n10%%\r99%%\n'; seq 100000 119999") as worker:
         shop.ended(uuid, "completed")
         stop(worker)
     lines = shop.shown(uuid, "119999")
     assert lines[1:4] == ["\\u{1b}[2J\ufffd\t<b>", "99%", "100000"]
-    gaps = [
-        int(found[1])
-        for line in lines
-        if (found := re.fullmatch(r"\[(\d+) bytes omitted\]", line))
-    ]
+    gaps = [int(found[1]) for line in lines if (found := re.fullmatch(r"\[(\d+) bytes omitted\]", line))]
     # Each number takes 32 bytes with its timestamp.
     assert gaps and sum(gaps) == 32 * (20000 - sum(line.isdigit() for line in lines))
 
@@ -212,21 +148,12 @@ def test_error_is_logged_after_the_stdout_that_preceded_it(shop: Shop) -> None:
     with shop.worker("--logs failed", script):
         for uuid in uuids:
             shop.shown(uuid, "row 20000 ok")
-            ending = [
-                line.rstrip(" .") for line in shop.shown(uuid, "exit status")[-3:]
-            ]
-            assert ending == [
-                "row 20000 ok",
-                "FATAL bad row",
-                "corndogs: attempt 1 failed: exit status: 1",
-            ]
+            ending = [line.rstrip(" .") for line in shop.shown(uuid, "exit status")[-3:]]
+            assert ending == ["row 20000 ok", "FATAL bad row", "corndogs: attempt 1 failed: exit status: 1"]
 
 
 def test_100_concurrent_programs_have_no_mixed_line(shop: Shop) -> None:
-    uuids = [
-        task["uuid"]
-        for task in shop.call("SubmitTasks", tasks=[{"queue": "q"}] * 100)["tasks"]
-    ]
+    uuids = [task["uuid"] for task in shop.call("SubmitTasks", tasks=[{"queue": "q"}] * 100)["tasks"]]
     # Each program blocks until the test holds the FIFO open.
     subprocess.run(["mkfifo", shop.home / "go"], check=True)
     script = "u=$CORNDOGS_TASK_UUID; echo $u; : < go; for n in 1 2 3 4 5; do echo $u; echo $u >&2; done"
@@ -239,29 +166,20 @@ def test_100_concurrent_programs_have_no_mixed_line(shop: Shop) -> None:
 
 
 @pytest.mark.slow
-def test_follow_continues_through_a_failover_and_later_attempts(
-    cluster: Cluster, tmp_path: Path
-) -> None:
+def test_follow_continues_through_a_failover_and_later_attempts(cluster: Cluster, tmp_path: Path) -> None:
     leader = cluster.leader()
     ports = cluster.ports[leader:] + cluster.ports[:leader]
     shop = Shop(ports[0], tmp_path).wait_for_version()
     uuid = shop.submit("q", maxAttempts=2)
     shop.address = ["--address", ",".join(f"127.0.0.1:{port}" for port in ports)]
     script = f"echo begin $CORNDOGS_TASK_ATTEMPT; {wait_for_file('go')}; echo end $CORNDOGS_TASK_ATTEMPT; exit 1"
-    with shop.background("follow", "task", "logs", uuid, "-f") as follow, shop.worker(
-        "--logs failed --lease 5m", script
-    ):
+    with shop.background("follow", "task", "logs", uuid, "-f") as follow, shop.worker("--logs failed --lease 5m", script):
         until(lambda: "begin 1" in shop.read("follow.out"))
         cluster.kill(leader)
         (tmp_path / "go").touch()
         assert follow.wait(PATIENCE) == 0
     shown = shop.read("follow.out")
-    assert sorted(re.findall(r"Z (\w+ \d)\n", shown)) == [
-        "begin 1",
-        "begin 2",
-        "end 1",
-        "end 2",
-    ]
+    assert sorted(re.findall(r"Z (\w+ \d)\n", shown)) == ["begin 1", "begin 2", "end 1", "end 2"]
     assert "==> attempt 2 on w1: failed: exit status: 1\n" in shown
 
 
@@ -269,18 +187,11 @@ def test_follow_continues_through_a_failover_and_later_attempts(
 def test_output_during_an_outage_arrives_afterwards(shop: Shop, server: Server) -> None:
     uuid = shop.submit("q")
     script = f"echo before; {wait_for_file('go')}; echo during"
-    with shop.background(
-        "follow", "task", "logs", uuid, "--follow"
-    ) as follow, shop.worker("--logs all --lease 5m", script):
+    with shop.background("follow", "task", "logs", uuid, "--follow") as follow, shop.worker("--logs all --lease 5m", script):
         until(lambda: "before" in shop.read("follow.out"))
         server.stop()
         (shop.home / "go").touch()
-        until(
-            lambda: (
-                "during" in shop.read("worker.out")
-                and "retrying" in shop.read("follow.err")
-            )
-        )
+        until(lambda: "during" in shop.read("worker.out") and "retrying" in shop.read("follow.err"))
         server.start_again()
         shop.ended(uuid, "completed")
         assert shop.shown(uuid, "during")[1:] == ["before", "during"]
@@ -288,9 +199,7 @@ def test_output_during_an_outage_arrives_afterwards(shop: Shop, server: Server) 
     assert "==> attempt 1 on w1: completed" in shop.read("follow.out")
 
 
-def test_earlier_server_causes_one_warning_and_shows_the_history(
-    start: Callable[..., Server], tmp_path: Path
-) -> None:
+def test_earlier_server_causes_one_warning_and_shows_the_history(start: Callable[..., Server], tmp_path: Path) -> None:
     shop = Shop(start("--hold-version", "8").port, tmp_path).wait_for_version(8)
     with shop.worker("--logs all", "echo declined >&2; exit 1") as worker:
         for _ in range(2):
@@ -303,26 +212,15 @@ def test_earlier_server_causes_one_warning_and_shows_the_history(
 
 
 def test_invalid_settings_are_rejected_at_startup(shop: Shop) -> None:
-    post = shop.run(
-        "work", "--logs", "all", "--post", f"http://{shop.address[1]}/", code=USAGE
-    )
+    post = shop.run("work", "--logs", "all", "--post", f"http://{shop.address[1]}/", code=USAGE)
     assert b"--logs cannot be used with --post" in post.stderr
-    typo = shop.run(
-        "work", *shop.address, "true", address=[], code=USAGE, CORNDOGS_TASK_LOGS="yes"
-    )
+    typo = shop.run("work", *shop.address, "true", address=[], code=USAGE, CORNDOGS_TASK_LOGS="yes")
     assert b"CORNDOGS_TASK_LOGS must be off, failed or all" in typo.stderr
 
 
-def test_caller_without_the_read_role_gets_the_history(
-    start: Callable[..., Server], tmp_path: Path
-) -> None:
-    (tmp_path / "access").write_text(
-        '[anybody]\nmay = [{ roles = ["submit", "work"], queues = ["*"] }]\n'
-    )
+def test_caller_without_the_read_role_gets_the_history(start: Callable[..., Server], tmp_path: Path) -> None:
+    (tmp_path / "access").write_text('[anybody]\nmay = [{ roles = ["submit", "work"], queues = ["*"] }]\n')
     shop = Shop(start("--access", str(tmp_path / "access")).port, tmp_path)
     uuid = shop.submit("q")
     assert shop.json("task", "logs", uuid) == shop.json("task", "history", uuid)
-    assert (
-        b"logs cannot be read"
-        in shop.run("task", "logs", uuid, "--follow", code=FAILED).stderr
-    )
+    assert b"logs cannot be read" in shop.run("task", "logs", uuid, "--follow", code=FAILED).stderr
