@@ -174,3 +174,15 @@ def test_logs_expire(start, clock):
     clock.advance(3601)
     until(lambda: metric(api.server.http_port, LOG_BYTES) == 0)
     assert api.read(uuid) == []
+
+
+@pytest.mark.parametrize("ending", ["failure", "time limit"])
+def test_failed_attempt_keeps_progress_that_was_only_in_memory(api, ending):
+    uuid = api.running()
+    api.call("ExtendTask", uuid=uuid, attempt=1, progress={"done": 7, "total": 10}, onlyProgress=True)
+    if ending == "failure":
+        api.call("FailTask", uuid=uuid, attempt=1)
+    else:
+        api.call("SetQueue", queue="orders", timeLimit=1)
+    until(lambda: api.call("GetTask", uuid=uuid)["task"]["currentState"] == "paid")
+    assert api.call("GetTask", uuid=uuid)["task"]["progress"] == {"done": "7", "total": "10"}

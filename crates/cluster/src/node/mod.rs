@@ -193,6 +193,7 @@ impl Node {
             key,
             audit_record: audit,
         };
+        self.store_progress_before(&command);
         match self.check_writes(std::slice::from_ref(&command)) {
             Ok(()) => Either::Left(self.proposer.propose(&command)),
             Err(refusal) => {
@@ -213,6 +214,9 @@ impl Node {
         &self,
         commands: &[durable::Command],
     ) -> impl Future<Output = Result<Vec<Outcome>, NodeError>> + use<> {
+        commands
+            .iter()
+            .for_each(|command| self.store_progress_before(command));
         match self.check_writes(commands) {
             Ok(()) => Either::Left(self.proposer.propose_all(commands)),
             Err(refusal) => Either::Right(self.propose_when_accepted(commands.to_vec(), refusal)),

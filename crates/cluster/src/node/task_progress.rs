@@ -1,7 +1,7 @@
 //! The progress that workers report between two lease extensions.
 //!
 //! A report isn't worth a log entry, so nodes keep reports in memory and broadcast them to each other. The next
-//! extension persists the progress.
+//! extension persists the progress, and so does a failure.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,13 +14,13 @@ use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use super::{Node, NodeError};
-use crate::clock;
-use crate::proto::durable::{Extend, Progress};
+use crate::proto::durable::{Command, Extend, Progress, Target, command::Kind};
 use crate::proto::peer::SaidProgress;
 use crate::queue::Outcome;
 use crate::queue::base::lookup;
 use crate::store::View;
 use crate::store::rows::Task;
+use crate::{background, clock};
 
 /// The maximum number of tasks whose progress is kept in memory. For further tasks, progress appears with the next
 /// extension.
@@ -142,6 +142,39 @@ impl Node {
         {
             extend.progress.clone_from(&report.said.progress);
         }
+    }
+
+    /// Stores the last reported progress ahead of a failure, which would otherwise lose it.
+    pub(super) fn store_progress_before(&self, command: &Command) {
+        if let Some(Kind::Fail(fail)) = &command.kind
+            && !self.reports.known.lock().is_empty()
+            && let Ok(Outcome::Task(Some(task))) =
+                self.read_local(|view| lookup::find_in_flight(view, fail.target.as_ref()))
+        {
+            self.store_progress(&task);
+        }
+    }
+
+    /// Proposes an extension with the task's progress, if only memory has that. Later proposals are applied after it.
+    pub(super) fn store_progress(&self, task: &Task) {
+        let Some(progress) = self.latest_progress(task) else {
+            return;
+        };
+        let target = Target {
+            uuid: Bytes::copy_from_slice(task.uuid.as_bytes()),
+            attempt: task.attempt,
+            current_state: task.current_state.to_string(),
+            checked_queue: task.queue.to_string(),
+            ..Target::default()
+        };
+        let extend = Extend {
+            target: Some(target),
+            progress: Some(progress),
+            ..Extend::default()
+        };
+        // A proposal that has no waiter may be discarded.
+        let stored = self.execute(Kind::Extend(extend), None);
+        background::spawn(async { drop(stored.await) });
     }
 
     /// Records progress reports received from another node.

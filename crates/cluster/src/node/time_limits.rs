@@ -109,6 +109,7 @@ async fn scan(
             // During an outage, its worker could report neither an outcome nor a step.
             let may_reconnect = uptime_ns < RECONNECT_NS.min(run_time_ns);
             if time_limit::is_overdue(&task, *limit_s, now) && !may_reconnect {
+                node.store_progress(&task);
                 overdue.push(Bytes::copy_from_slice(task.uuid.as_bytes()));
             } else if task.is_in_flight() {
                 longest_ns = longest_ns.max(run_time_ns);

@@ -14,8 +14,7 @@ use corndogs::proto::cluster::cluster_service_server::{ClusterService, ClusterSe
 use corndogs::proto::cluster::{
     AuditRecord, AuditRequest, AuditResponse, BackupChunk, BackupRequest, ChangeRequest,
     ChangeResponse, MarkRequest, MarkResponse, Node, NoteBackupRequest, NoteBackupResponse,
-    StatusRequest, StatusResponse, TestNotificationRequest, TestNotificationResponse,
-    WhoAmIRequest, WhoAmIResponse,
+    StatusRequest, StatusResponse, WhoAmIRequest, WhoAmIResponse,
 };
 use corndogs::proto::v1alpha1::corndogs_service_server::{CorndogsService, CorndogsServiceServer};
 use corndogs::proto::v1alpha1::*;

@@ -192,7 +192,7 @@ fn bulk(act: Act) -> Bulk {
 
 /// Commands for limits and groups, schedules and bulk operations.
 fn settings_and_schedules() -> Vec<Kind> {
-    vec![
+    [
         Kind::Submit(submit("a")),
         Kind::SetQueue(SetQueue {
             queue: "default".into(),
@@ -252,6 +252,14 @@ fn settings_and_schedules() -> Vec<Kind> {
             uuid: submit("g").uuid,
             ..RunSchedule::default()
         }),
+    ]
+    .into_iter()
+    .chain(bulk_operations())
+    .collect()
+}
+
+fn bulk_operations() -> [Kind; 4] {
+    [
         Kind::Bulk(bulk(Act::Change(durable::Change {
             new_state: "other".into(),
             ..Default::default()
