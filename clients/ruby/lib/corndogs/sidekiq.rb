@@ -19,6 +19,10 @@ require_relative "sidekiq/jobs/plain_task"
 require_relative "sidekiq/jobs/queue_registry"
 require_relative "sidekiq/jobs/submits"
 require_relative "sidekiq/jobs/task"
+require_relative "sidekiq/logs/attempt_log"
+require_relative "sidekiq/logs/log_buffer"
+require_relative "sidekiq/logs/log_capture"
+require_relative "sidekiq/logs/log_sender"
 require_relative "sidekiq/worker/background"
 require_relative "sidekiq/worker/claims"
 require_relative "sidekiq/worker/fetch"
@@ -60,7 +64,7 @@ module Corndogs
   module Sidekiq
     class << self
       # @api private
-      attr_reader :settings, :cluster, :queues, :mail_functions
+      attr_reader :settings, :cluster, :queues, :mail_functions, :log_sender
 
       # Makes this process enqueue, run and inspect its jobs in Corndogs. It doesn't connect yet.
       def install(**options)
@@ -91,6 +95,7 @@ module Corndogs
         @cluster = Cluster.new(settings)
         @queues = QueueRegistry.new
         @mail_functions = MailFunctions.new
+        @log_sender = (LogSender.new(settings) unless settings.logs == :off)
       end
     end
   end

@@ -27,6 +27,8 @@ class Act
   def step_return(step) = step["value"]
   def step_return_long(step) = "x" * step["bytes"]
   def step_fail_first(step) = (raise "a first attempt" if task.attempt <= step["times"])
+  def step_fail(step) = raise(step["text"])
+  def step_log(step) = step.fetch("times", 1).times { |number| logger.info("#{step["text"]} #{number}") && Thread.pass }
   def step_block(_) = Thread.handle_interrupt(Sidekiq::Shutdown => :never) { GO.pop }
   def step_stay(step) = step_wait(step) { GO.pop }
   def step_child(step) = say(event: "child", pid: fork { sleep step["s"] })

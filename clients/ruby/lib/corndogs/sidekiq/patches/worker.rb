@@ -93,6 +93,12 @@ module Corndogs
           WorkerProcess.stop
           super
         end
+
+        def stop
+          super
+        ensure
+          Sidekiq.log_sender&.flush
+        end
       end
     end
   end

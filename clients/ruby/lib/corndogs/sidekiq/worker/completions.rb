@@ -12,14 +12,18 @@ module Corndogs
         batch = [@completions.pop]
         batch << @completions.pop until @completions.empty? || batch.size == MAX_BATCH
         batch.zip(call("CompleteTasks", { tasks: batch.map(&:last) })["results"]) do |(lease, request), result|
-          finish(lease) do
-            next if result["code"].nil? || (result["reason"] == "lease_lost" && complete_late(lease, request))
-
-            raise Rejected.new(result["message"], nil, result["reason"])
-          end
+          finish(lease) { lease.finish_log(completed: completed?(lease, request, result)) }
         end
       rescue Rejected
-        batch.each { |lease, request| finish(lease) { complete_alone(request) } }
+        batch.each { |lease, request| finish(lease) { lease.finish_log(completed: complete_alone(request).key?("task")) } }
+      end
+
+      # The result for a canceled task has neither an error nor a task.
+      def completed?(lease, request, result)
+        return result.key?("task") if result["code"].nil?
+        return true if result["reason"] == "lease_lost" && complete_late(lease, request)
+
+        raise Rejected.new(result["message"], nil, result["reason"])
       end
 
       # A failure would repeat a job that has succeeded.

@@ -9,7 +9,7 @@ module Corndogs
       # The server holds the keys of a job that outlives its lease for this long.
       MAX_HOLD = 600
 
-      attr_reader :task, :received_at
+      attr_reader :task, :received_at, :log
       # When the last successful claim or heartbeat was sent, and when the server first rejected a heartbeat.
       attr_accessor :extended_at, :lost_at
 
@@ -20,7 +20,12 @@ module Corndogs
         @lock = Mutex.new
       end
 
-      def start = @started_at = Clock.now
+      def start
+        @started_at = Clock.now
+        @log = Sidekiq.log_sender&.open(task)
+      end
+
+      def finish_log(completed:) = log && Sidekiq.log_sender.finish(log, completed:)
       def stop = @stopped_at = Clock.now
       def started? = !@started_at.nil?
       def stopped? = !@stopped_at.nil?

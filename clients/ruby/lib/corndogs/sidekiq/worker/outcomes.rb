@@ -22,7 +22,10 @@ module Corndogs
 
       # A worker that waited for capacity in its own queue would never free any.
       def continue(lease, successor)
-        finish(lease) { call("FinishAttempt", { complete: lease.target, tasks: [successor], exceedsMaxWaiting: true }) }
+        finish(lease) do
+          response = call("FinishAttempt", { complete: lease.target, tasks: [successor], exceedsMaxWaiting: true })
+          lease.finish_log(completed: true) if response["isFinished"]
+        end
       end
 
       def retry(lease, error, request)
@@ -77,6 +80,7 @@ module Corndogs
       rescue Rejected => e
         handle_rejection(lease, e, error || e, **fallback)
       ensure
+        lease.finish_log(completed: false)
         @leases.delete(lease)
       end
 

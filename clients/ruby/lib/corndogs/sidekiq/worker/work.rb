@@ -21,6 +21,7 @@ module Corndogs
       end
 
       def task = @lease.task
+      def log = @lease.log
       def queue_name = task.queue
       def acknowledge = @acknowledged = true
       def requeue = @outcomes.release(@lease)

@@ -1,0 +1,137 @@
+# frozen_string_literal: true
+
+module Corndogs
+  module Sidekiq
+    # Sends the changed pages of this process's task logs in the background, with one call in flight.
+    class LogSender
+      INTERVAL = 1
+      # Concurrent failures share a call.
+      AFTER_FAILURE = 0.01
+      EXIT_TIMEOUT = 1
+      PAUSE = 60
+      # One more log, of 16 pages, still fits into 256 KiB and 1,000 writes.
+      FULL_CALL_BYTES = 180 << 10
+      FULL_CALL_WRITES = 980
+      UNSUPPORTED = %w[unimplemented failed_precondition].freeze
+
+      def initialize(settings)
+        @keeps_all = settings.logs == :all
+        # On the shared instance, a failed call would make the application's calls fail fast.
+        @cluster = Cluster.new(settings)
+        @buffer = LogBuffer.new
+        @accepted = true
+        @lock = Mutex.new
+        @wake = ConditionVariable.new
+        @due_at = @paused_until = Clock.now
+      end
+
+      # Returns nil while the server doesn't support task logs.
+      def open(task)
+        return if paused?
+
+        @lock.synchronize { start unless @thread&.alive? }
+        LogCapture.attach
+        AttemptLog.new(task)
+      end
+
+      def write(log, level, text)
+        prefix = "#{Time.at(Clock.wall).utc.strftime("%FT%T.%LZ")} #{"#{level} " if level}".b
+        (text.empty? ? "\n" : text.b).each_line(chomp: true) do |bytes|
+          line = AttemptLog.line(prefix + bytes.byteslice(0, AttemptLog::PAGE_BYTES))
+          prefix = ""
+          change(log) { log.append(line) }
+        end
+      rescue ThreadError
+        # Signal handlers and finalizers cannot take the lock.
+        nil
+      end
+
+      # A completion is final. After any other ending, the job may continue to log, and may even complete its task.
+      def finish(log, completed:)
+        change(log) do
+          next if log.state == :completed
+
+          log.state = completed ? :completed : :failed
+          log.discard if completed && !@keeps_all
+          @urgent ||= !completed
+          @wake.signal if @urgent
+        end
+      end
+
+      # Sends the remaining pages at exit.
+      def flush
+        deadline = Clock.now + EXIT_TIMEOUT
+        @lock.synchronize { @wake.signal.then { @due_at = Clock.now } }
+        sleep 0.01 until paused? || Clock.now > deadline || @lock.synchronize { @buffer.logs.empty? }
+      end
+
+      private
+
+      def paused? = Clock.now < @paused_until
+
+      def start
+        @due_at = Clock.now + INTERVAL
+        @thread = Background.repeat("logs") { tick }
+      end
+
+      # An exception from another thread, such as a cancellation, must not leave a change half done.
+      def change(log)
+        Thread.handle_interrupt(Object => :never) do
+          @lock.synchronize do
+            yield
+            @buffer.update(log)
+          end
+        end
+      end
+
+      def tick
+        @lock.synchronize { @wake.wait(@lock, [@due_at - Clock.now, 0].max) unless @urgent && @accepted }
+        sleep AFTER_FAILURE
+        logs = @lock.synchronize { due_logs.sort_by(&:priority) }
+        return if logs.empty? || paused?
+
+        @accepted = false
+        nil while (stored = store(take(logs))) && logs.any?
+        @accepted = stored
+      end
+
+      # After an error, failures wait for the next interval too.
+      def due_logs
+        @urgent = false
+        return @buffer.logs.select { |log| @accepted && log.state == :failed } if Clock.now < @due_at
+
+        @due_at = Clock.now + INTERVAL
+        @buffer.logs
+      end
+
+      def take(logs)
+        writes = []
+        bytes = 0
+        while bytes < FULL_CALL_BYTES && writes.size < FULL_CALL_WRITES && (log = logs.shift)
+          taken = @lock.synchronize { log.unsent? ? log.take_writes : [] }
+          bytes += JSON.generate(taken).bytesize
+          writes.concat([log].product(taken))
+        end
+        writes
+      end
+
+      # Returns whether the server has stored everything.
+      def store(writes)
+        return true if writes.empty?
+
+        dropped = @cluster.call("WriteTaskLogs", { writes: writes.map(&:last) }, retry_for: 0).fetch("dropped", [])
+        writes.each_with_index { |(log, write), index| change(log) { log.confirm(write) } unless dropped.include?(index) }
+        dropped.empty?
+      rescue Error => e
+        e.is_a?(Rejected) && UNSUPPORTED.include?(e.code) ? pause : Background.warn("Cannot send task logs: #{e.message}")
+        false
+      end
+
+      def pause
+        @paused_until = Clock.now + PAUSE
+        ::Sidekiq.logger.warn("Corndogs stores no task logs until all of its nodes are upgraded") unless @warned
+        @warned = true
+      end
+    end
+  end
+end
