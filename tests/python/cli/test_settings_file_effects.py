@@ -43,11 +43,12 @@ def test_shorter_retentions_count_the_tasks_that_they_delete(sh: Settings, tmp_p
     assert (sh.listed("--status completed"), sh.listed("--status dead")) == (finished, [dead])
 
 
-def test_prune_never_deletes_tasks(start: Any) -> None:
+def test_omitted_queue_or_retention_never_deletes_tasks(start: Any) -> None:
     sh = Settings(start("--archive-retention", "1s").port)
     sh.apply("[queue.mail]\nretention = '1d'")
     uuid = finish(sh)
-    until(lambda: effects(sh, "[queue.mail]") == ["would delete 1 finished task"])
+    until(lambda: effects(sh, "[queue.mail]\nretention = 1") == ["would delete 1 finished task"])
+    assert "cannot change [queue.mail]" in sh.apply("[queue.mail]", "--yes", FAILED)
     assert "cannot prune [queue.mail]" in sh.apply("[queue.other]", "--prune --yes", FAILED)
     assert sh.listed("--status completed") == [uuid] and sh.queue("mail")["retention"] == 86_400
 

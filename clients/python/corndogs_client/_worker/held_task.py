@@ -196,7 +196,8 @@ class HeldTask:
 
     def end_log(self, is_completed: bool) -> None:
         if self.log is not None:
-            self.log.end(is_completed)
+            # The server archives the completion of a task that is being canceled as a cancellation.
+            self.log.end(is_completed and not self.cancelled.is_task_canceling)
 
     def drop_stale_guard(self, act: pb.WorkAct) -> bool:
         """Makes a completion depend only on its attempt once a timeout may have changed the task's state."""

@@ -71,3 +71,12 @@ def talk(how: str) -> None:
     if how == "crash":
         os.kill(os.getpid(), signal.SIGKILL)
     raise ValueError("no such customer")
+
+
+@app.task(handles_cancel=True)
+def return_after_cancel() -> None:
+    current_job().step("reserve", lambda: None)
+    print("working")
+    while not current_job().cancel_requested:
+        time.sleep(0.01)
+    print("compensated")

@@ -28,3 +28,12 @@ def test_invalid_environment_variable_stops_the_worker(shared_server: Server) ->
     ran = subprocess.run(**command(shared_server, "q", CORNDOGS_TASK_LOGS="yes"), capture_output=True, timeout=PATIENCE)
     assert ran.returncode == 2
     assert b"""CORNDOGS_TASK_LOGS: must be "off", "failed" or "all", got 'yes'""" in ran.stderr
+
+
+def test_function_that_returns_after_a_cancellation_keeps_its_log(shared_server: Server) -> None:
+    with worker(shared_server, "--logs", "failed") as trial:
+        uuid = trial.submit(function="return_after_cancel", arguments={})
+        wait_for_log(trial, uuid, "working")
+        trial.call("CancelTask", uuid=uuid)
+        trial.ends(uuid, "canceled")
+        assert wait_for_log(trial, uuid, "compensated") == ["working", "compensated"]

@@ -129,18 +129,22 @@ impl Node {
         found
     }
 
-    /// Adds the last reported progress to an extension that has none, so that the extension persists it.
+    /// Adds the last reported progress to an extension that has none, so that the extension persists it. An extension's own
+    /// progress replaces the report.
     pub fn attach_progress(&self, extend: &mut Extend) {
-        let Some(target) = extend.target.as_ref().filter(|_| extend.progress.is_none()) else {
+        let Some(target) = &extend.target else {
             return;
         };
-        let known = self.reports.known.lock();
+        let mut known = self.reports.known.lock();
         if !known.is_empty()
             && let Ok(uuid) = Uuid::from_slice(&target.uuid)
             && let Some(report) = known.get(&uuid)
             && report.said.attempt == target.attempt
         {
-            extend.progress.clone_from(&report.said.progress);
+            match extend.progress {
+                Some(_) => drop(known.remove(&uuid)),
+                None => extend.progress.clone_from(&report.said.progress),
+            }
         }
     }
 

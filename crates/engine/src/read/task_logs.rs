@@ -97,13 +97,24 @@ pub fn writes(
 }
 
 /// The writes that delete an attempt's log.
-pub fn deletions(task: &Task, attempt: i64) -> Vec<RecordWrite> {
-    let keys = (0..=NEWEST_PAGES as u64).map(|slot| key(task, attempt, slot));
-    keys.map(|key| RecordWrite {
-        key,
-        ..RecordWrite::default()
-    })
-    .collect()
+///
+/// # Errors
+/// If the view can't be read.
+pub fn deletions(
+    view: &dyn View,
+    task: &Task,
+    attempt: i64,
+) -> Result<Vec<RecordWrite>, StoreError> {
+    let (namespace, mut writes) = (namespace(&task.queue), Vec::new());
+    for key in (0..=NEWEST_PAGES as u64).map(|slot| key(task, attempt, slot)) {
+        if load(view, &namespace, &key)?.is_some() {
+            writes.push(RecordWrite {
+                key,
+                ..RecordWrite::default()
+            });
+        }
+    }
+    Ok(writes)
 }
 
 /// The logs of one task.

@@ -28,16 +28,16 @@ const MAX_PAGES: usize = 10;
 /// How many groups or keys a sentence names.
 const MAX_NAMED: usize = 5;
 
-/// Adds the effects to the changes whose action `is_wanted` accepts. Fails if pruning would delete tasks.
+/// Adds the effects to the changes that `is_wanted` accepts. Fails if a retention that the file omits would delete tasks.
 pub async fn add(
     client: &ClientFlags,
     plan: &mut Plan,
-    is_wanted: impl Fn(Action) -> bool,
+    is_wanted: impl Fn(&Change) -> bool,
 ) -> Result<(), CommandError> {
     let changes = plan
         .changes
         .iter_mut()
-        .filter(|change| is_wanted(change.action));
+        .filter(|change| resets_retention(change) || is_wanted(change));
     let changes: Vec<&mut Change> = changes.collect();
     if changes.is_empty() {
         return Ok(());
@@ -52,6 +52,11 @@ pub async fn add(
     };
     let described = stream::iter(changes).map(|change| cluster.describe(change));
     described.buffered(CONCURRENT_CALLS).try_collect().await
+}
+
+fn resets_retention(change: &Change) -> bool {
+    let mut keys = change.keys.iter();
+    keys.any(|one| one.key.ends_with("retention") && one.new.is_none())
 }
 
 struct Cluster<'a> {
@@ -71,13 +76,8 @@ impl Cluster<'_> {
                 let old = get_queue(self.client, name, PAGE_SIZE).await?;
                 change.effects = self.deletions(&old, &new).await?;
                 change.deletes_tasks = !change.effects.is_empty();
-                if change.deletes_tasks && change.action == Action::Remove {
-                    return Err(CommandError::Failed(format!(
-                        "cannot prune {}, because the default retention {}; nothing was done\n\
-                         hint: name the queue in the file, with the retention that it should have",
-                        change.id,
-                        change.effects.join(", and ")
-                    )));
+                if change.deletes_tasks && resets_retention(change) {
+                    self.reject_implied_deletions(change, &old, &new).await?;
                 }
                 change.effects.extend(rejected_submits(&old, &new));
                 change.effects.extend(self.running_tasks(&old, &new).await?);
@@ -90,6 +90,37 @@ impl Cluster<'_> {
             Kind::Schedule => change.effects.extend(self.next_tick(name)),
         }
         Ok(())
+    }
+
+    /// Only a retention that the file states may delete tasks, because a missing one may be a mistake, or a truncated file.
+    async fn reject_implied_deletions(
+        &self,
+        change: &Change,
+        old: &GetQueueResponse,
+        new: &QueueSettings,
+    ) -> Result<(), CommandError> {
+        let mut reset = self.current.queue(&new.queue);
+        if new.retention == 0 {
+            reset.retention = 0;
+        }
+        if new.payload_retention == 0 {
+            reset.payload_retention = 0;
+        }
+        let deletions = self.deletions(old, &reset).await?;
+        if deletions.is_empty() {
+            return Ok(());
+        }
+        let verb = if change.action == Action::Remove {
+            "prune"
+        } else {
+            "change"
+        };
+        Err(CommandError::Failed(format!(
+            "cannot {verb} {}, because the default retention {}; nothing was done\n\
+             hint: name the queue in the file, with the retention that it should have",
+            change.id,
+            deletions.join(", and ")
+        )))
     }
 
     async fn deletions(

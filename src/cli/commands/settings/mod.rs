@@ -147,8 +147,8 @@ impl ApplySettings {
         let asks = self.confirmation.should_ask();
         let removes = plan.count(Action::Remove) > 0;
         let shows_diff = asks || (removes && !self.confirmation.yes);
-        effects::add(&self.client, &mut plan, |action| {
-            shows_diff || action == Action::Remove
+        effects::add(&self.client, &mut plan, |change| {
+            shows_diff || change.action == Action::Remove
         })
         .await?;
         let deletes_tasks = plan.changes.iter().any(|change| change.deletes_tasks);
@@ -161,7 +161,7 @@ impl ApplySettings {
             )));
         }
         let client = MutationFlags::from(self.client);
-        writes::send_all(&client, &plan.writes).await?;
+        writes::send_all(&client, &plan.writes, plan.cluster_version).await?;
         client.render(&plan, report::format_applied)
     }
 }

@@ -61,6 +61,8 @@ pub struct Plan {
     pub wanted: Settings,
     #[serde(skip)]
     pub writes: Vec<(Id, Write)>,
+    #[serde(skip)]
+    pub cluster_version: u32,
 }
 
 impl Plan {
@@ -79,6 +81,7 @@ impl Plan {
         let mut plan = Self {
             current: Settings::fetch(client, caller).await?,
             wanted,
+            cluster_version,
             ..Self::default()
         };
         plan.add_schedules(client, file).await?;

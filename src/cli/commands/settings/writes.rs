@@ -17,6 +17,7 @@ use crate::proto::v1alpha1::{
 };
 use crate::store::controls::MAX_WEIGHTS;
 use crate::store::keyed_limits::{MAX_OVERRIDES, MAX_TIERS};
+use crate::version;
 
 #[derive(Clone)]
 pub enum Write {
@@ -50,11 +51,11 @@ impl Write {
         }
     }
 
-    async fn send(self, client: &MutationFlags) -> Result<(), CommandError> {
+    async fn send(self, client: &MutationFlags, cluster_version: u32) -> Result<(), CommandError> {
         match self {
             Self::Queue(set) => client.mutate(*set, TaskService::set_queue).await.map(drop),
             Self::Limit(set) => client.mutate(*set, TaskService::set_limit).await.map(drop),
-            Self::Schedule(schedule) => put_schedule(client, *schedule).await,
+            Self::Schedule(schedule) => put_schedule(client, *schedule, cluster_version).await,
             Self::DeleteSchedule(name) => {
                 let request = DeleteScheduleRequest { name };
                 let call = client.mutate(request, ScheduleService::delete_schedule);
@@ -65,9 +66,13 @@ impl Write {
 }
 
 /// Sends the writes in order. Neighbors that don't depend on each other are sent concurrently, so that they share commits.
-pub async fn send_all(client: &MutationFlags, writes: &[(Id, Write)]) -> Result<(), CommandError> {
+pub async fn send_all(
+    client: &MutationFlags,
+    writes: &[(Id, Write)],
+    cluster_version: u32,
+) -> Result<(), CommandError> {
     let send = async |(id, write): &(Id, Write)| {
-        let sent = write.clone().send(client).await;
+        let sent = write.clone().send(client, cluster_version).await;
         sent.map_err(|(CommandError::Failed(why) | CommandError::Usage(why))| {
             CommandError::Failed(format!(
                 "{id}: {why}\nhint: the file may be partly applied; run the command again to continue"
@@ -160,13 +165,17 @@ fn change_entries(old: &Entries, new: &Entries, removed: i64, max: usize) -> (En
     (removals, changes)
 }
 
-async fn put_schedule(client: &MutationFlags, mut new: Schedule) -> Result<(), CommandError> {
+async fn put_schedule(
+    client: &MutationFlags,
+    mut new: Schedule,
+    cluster_version: u32,
+) -> Result<(), CommandError> {
     if let Some(old) = fetch_schedule(&client.client, &new.name, 0).await?.schedule {
         if time_zone(&old) == time_zone(&new) {
             new.time_zone.clone_from(&old.time_zone);
         }
         // Earlier cluster versions ignore `keep_pause`.
-        new.paused |= old.paused;
+        new.paused |= old.paused && !version::SCHEDULE_CHANGES.is_in(cluster_version);
     }
     let call = client.mutate(to_request(new), ScheduleService::put_schedule);
     call.await.map(drop)

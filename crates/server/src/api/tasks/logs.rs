@@ -124,7 +124,7 @@ fn plan(
     };
     let writes = match &write.text {
         Some(text) => task_logs::writes(view, (&task, write.attempt), text, ttl_s)?,
-        None => task_logs::deletions(&task, write.attempt),
+        None => task_logs::deletions(view, &task, write.attempt)?,
     };
     let namespace = task_logs::namespace(&task.queue);
     Ok((!writes.is_empty()).then_some(WriteRecords { namespace, writes }))
