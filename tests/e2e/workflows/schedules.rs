@@ -46,6 +46,7 @@ async fn a_schedule_is_kept_as_it_was_put() {
     let server = Server::start().await;
     let mut api = server.api().await;
     let request = PutScheduleRequest {
+        keep_pause: false,
         name: "daily".into(),
         cron: "30 2 * * *".into(),
         time_zone: "Europe/Berlin".into(),

@@ -32,7 +32,7 @@ def test_shorter_retentions_count_the_tasks_that_they_delete(sh: Settings, tmp_p
     finished, dead = [finish(sh), finish(sh)], sh.failed("broken", -1)
     assert effects(sh, "[queue.mail]\nretention = '1h'\ndead-retention = '1h'\npayload-retention = '1h'") == []
     expected = ["would delete 2 finished tasks", "would delete the kept payloads of 2 finished tasks", "would delete 1 dead task"]
-    file = "[queue.mail]\nretention = 1\ndead-retention = 1"
+    file = "[queue.mail]\nretention = 1\ndead-retention = 1\npayload-retention = 1"
     until(lambda: effects(sh, file) == expected)
 
     (tmp_path / "file").write_text(file)

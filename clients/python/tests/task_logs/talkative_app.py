@@ -10,7 +10,7 @@ import threading
 import time
 from datetime import timedelta
 
-from corndogs_client import App, current_job
+from corndogs_client import App, Canceled, current_job
 
 LIMIT = timedelta(milliseconds=500)
 app = App(os.environ["QUEUE"])
@@ -74,9 +74,8 @@ def talk(how: str) -> None:
 
 
 @app.task(handles_cancel=True)
-def return_after_cancel() -> None:
-    current_job().step("reserve", lambda: None)
-    print("working")
-    while not current_job().cancel_requested:
-        time.sleep(0.01)
-    print("compensated")
+async def return_after_cancel() -> None:
+    try:
+        await current_job().await_("approval")
+    except Canceled:
+        print("compensated")

@@ -3,6 +3,7 @@
 import subprocess
 
 import pytest
+from polling import until
 from servers import PATIENCE, Server
 from talkative import PROCESSES, command, run_until_dead, wait_for_log, worker
 
@@ -33,7 +34,7 @@ def test_invalid_environment_variable_stops_the_worker(shared_server: Server) ->
 def test_function_that_returns_after_a_cancellation_keeps_its_log(shared_server: Server) -> None:
     with worker(shared_server, "--logs", "failed") as trial:
         uuid = trial.submit(function="return_after_cancel", arguments={})
-        wait_for_log(trial, uuid, "working")
+        until(lambda: trial.call("GetTask", uuid=uuid).get("status") == "suspended")
         trial.call("CancelTask", uuid=uuid)
         trial.ends(uuid, "canceled")
-        assert wait_for_log(trial, uuid, "compensated") == ["working", "compensated"]
+        assert wait_for_log(trial, uuid, "compensated") == ["compensated"]
