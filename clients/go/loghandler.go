@@ -2,6 +2,7 @@ package corndogs
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log"
 	"log/slog"
@@ -32,6 +33,11 @@ func NewLogHandler(next slog.Handler, options *slog.HandlerOptions) slog.Handler
 		next = builtinHandler{levels: next, flags: flags, out: log.New(log.Writer(), log.Prefix(), flags&^(log.Lshortfile|log.Llongfile))}
 	}
 	format := recordFormat{unfolds: true}
+	switch next.(type) {
+	case builtinHandler, *slog.TextHandler:
+	default:
+		format.marshals = true
+	}
 	if options != nil {
 		format.replace = options.ReplaceAttr
 	}
@@ -121,7 +127,9 @@ type recordFormat struct {
 	replace func([]string, slog.Attr) slog.Attr
 	// Whether a string with several lines, such as a stack trace, follows the record instead of being quoted.
 	unfolds bool
-	groups  []string
+	// Whether structs are shown as JSON, which hides the fields that a JSON handler hides.
+	marshals bool
+	groups   []string
 	// The formatted attributes of WithAttrs.
 	attrs, unfolded string
 }
@@ -149,6 +157,22 @@ func (f recordFormat) withAttrs(attrs []slog.Attr) recordFormat {
 	return f.withAttrsOf(record)
 }
 
+func marshaled(value slog.Value) slog.Value {
+	_, isMarshaler := value.Any().(json.Marshaler)
+	if _, isError := value.Any().(error); value.Any() == nil || isError && !isMarshaler {
+		return value
+	}
+	encoded, err := json.Marshal(value.Any())
+	if err != nil {
+		return slog.StringValue("!ERROR:" + err.Error())
+	}
+	var text string
+	if json.Unmarshal(encoded, &text) != nil {
+		text = string(encoded)
+	}
+	return slog.StringValue(text)
+}
+
 func (f recordFormat) withAttrsOf(record slog.Record) recordFormat {
 	if record.NumAttrs() == 0 {
 		return f
@@ -162,6 +186,9 @@ func (f recordFormat) withAttrsOf(record slog.Record) recordFormat {
 		}
 		if f.replace != nil {
 			attr = f.replace(groups, attr)
+		}
+		if f.marshals && attr.Value.Kind() == slog.KindAny {
+			attr.Value = marshaled(attr.Value)
 		}
 		if f.unfolds && attr.Key != "" && attr.Value.Kind() == slog.KindString && strings.Contains(attr.Value.String(), "\n") {
 			f.unfolded += "\n" + strings.Join(append(slices.Clip(groups), attr.Key), ".") + "=" + strings.TrimSuffix(attr.Value.String(), "\n")

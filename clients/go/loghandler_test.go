@@ -54,3 +54,17 @@ func TestEnabledCaptureWithoutLogHandlerWarnsAndInvalidModeFails(t *testing.T) {
 		}
 	}
 }
+
+func TestCopyHidesTheFieldsThatJSONHides(t *testing.T) {
+	user := struct {
+		Name     string
+		Password string `json:"-"`
+	}{"ann", "hunter2"}
+	var record slog.Record
+	record.Add("user", user, "error", os.ErrNotExist)
+	handler := NewLogHandler(slog.NewJSONHandler(os.Stderr, nil), nil).(captureHandler)
+	got := handler.format.text(record)
+	if strings.Contains(got, "hunter2") || !strings.Contains(got, "ann") || !strings.Contains(got, "does not exist") {
+		t.Fatalf("got %q", got)
+	}
+}

@@ -1,6 +1,7 @@
 """Workers claim tasks, run a handler on each, and extend the leases while the handlers run."""
 
 import asyncio
+import functools
 import logging
 import os
 import socket
@@ -132,7 +133,9 @@ class Worker(Generic[T]):
         policy = Policy(is_async(handler), time_limit, backoff)
         self._handler = Handler(handler, codec, client._codec, concurrency, policy)
         mode = mode_of(logs)
-        log_sender = None if mode == "off" else Sender(client._nodes, mode, event_loops.CallPoster(event_loops.loop()))
+        # The program may fork before it runs the worker.
+        poster = functools.cache(lambda: event_loops.CallPoster(event_loops.loop()))
+        log_sender = None if mode == "off" else Sender(client._nodes, mode, lambda call: poster()(call))
         leases = Leases(client, claim, concurrency, prefetch or 0, self._handler, max_abandoned, log_sender)
         self._link = Link(leases, self._handler, grace)
         self._ran = False

@@ -48,6 +48,10 @@ struct OutputBuffer {
 }
 
 impl OutputBuffer {
+    fn is_full(&self, lines: &[u8]) -> bool {
+        !self.waiting.is_empty() && self.waiting.len() + lines.len() > MAX_BUFFERED_BYTES
+    }
+
     fn is_drained(&self) -> bool {
         self.waiting.is_empty() && !self.is_writing
     }
@@ -96,10 +100,8 @@ impl Output {
             drop(state);
             return (self.write)(lines);
         };
-        let is_full =
-            !state.waiting.is_empty() && state.waiting.len() + lines.len() > MAX_BUFFERED_BYTES;
         // The writer thread itself only writes the notice about dropped lines, which must not be dropped too.
-        if is_full && writer != thread::current().id() {
+        if state.is_full(lines) && writer != thread::current().id() {
             let count = lines.iter().filter(|byte| **byte == b'\n').count().max(1) as u64;
             state.dropped += count;
             state.untold += count;
@@ -109,6 +111,12 @@ impl Output {
         drop(state);
         self.changed.notify_all();
         Ok(())
+    }
+
+    /// Whether these lines would be the first to be dropped since the reader last caught up.
+    pub fn would_begin_dropping(&self, lines: &[u8]) -> bool {
+        let state = self.state.lock();
+        state.is_full(lines) && state.untold == 0
     }
 
     /// How many lines were dropped since the start.

@@ -224,3 +224,18 @@ def test_caller_without_the_read_role_gets_the_history(start: Callable[..., Serv
     uuid = shop.submit("q")
     assert shop.json("task", "logs", uuid) == shop.json("task", "history", uuid)
     assert b"logs cannot be read" in shop.run("task", "logs", uuid, "--follow", code=FAILED).stderr
+
+
+def test_slow_reader_of_the_workers_stdout_gets_every_line(shop: Shop) -> None:
+    shop.submit("q")
+    command = [BINARY, "work", "-q", "q", "--logs", "failed", "--", "sh", "-c", "seq -f %099g 60000; echo end"]
+    with subprocess.Popen(command, env=environment(CORNDOGS_ADDRESS=shop.address[1]), stdout=subprocess.PIPE) as worker:
+        try:
+            assert worker.stdout
+            for number in range(1, 60_001):
+                assert int(worker.stdout.readline()) == number
+                if number % 5000 == 1:
+                    # Each command is a pause for the reader.
+                    shop.json("queue", "list")
+        finally:
+            worker.kill()

@@ -44,6 +44,8 @@ class TaskProcess:
         self._socket.set_inheritable(False)
         if stack_descriptor is not None:
             os.set_inheritable(stack_descriptor, False)
+        # A profiler's frequent signals would fill the descriptor, which is read only after the process has exited.
+        if stack_descriptor is not None and signal.getsignal(messages.STACK_SIGNAL) == signal.SIG_DFL:
             faulthandler.register(messages.STACK_SIGNAL, stack_descriptor, all_threads=False, chain=True)
         self._pid = os.getpid()
         self._lock = threading.RLock()

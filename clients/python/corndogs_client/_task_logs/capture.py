@@ -99,7 +99,9 @@ def _call_handlers(call_handlers: Original, logger: logging.Logger, record: logg
     try:
         call_handlers(logger, record)
         results = [filtered.get(handler, record.levelno >= handler.level) for handler in _handlers(logger)]
-        if any(results) or not results:
+        # A logger with only a NullHandler has been silenced on purpose.
+        is_last_resort = not logger.hasHandlers() and record.levelno >= logging.WARNING
+        if any(results) or is_last_resort:
             # Since Python 3.12, a filter may return a redacted copy.
             copies = (each for each in results if isinstance(each, logging.LogRecord) and each is not record)
             copy(sink, str(record.levelname), _format(next(copies, record)))

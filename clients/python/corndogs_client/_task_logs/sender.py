@@ -133,6 +133,7 @@ class Sender:
                 del self._unsent[attempt]
 
     def start(self) -> None:
+        self._pid = os.getpid()
         self._task = contextvars.Context().run(asyncio.create_task, self._run())
 
     async def stop(self) -> None:

@@ -55,3 +55,13 @@ log.warning("private")
 def test_invalid_record_raises_nothing() -> None:
     captured, _ = run('log.warning("%d", "text")')
     assert captured.startswith("WARNING cannot format the record from <string>:")
+
+
+def test_silenced_logger_is_not_captured() -> None:
+    captured, stderr = run("""
+logging.basicConfig()
+log.addHandler(logging.NullHandler())
+log.propagate = False
+log.error("password")
+""")
+    assert (captured, stderr) == ("", "")

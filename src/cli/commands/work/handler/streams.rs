@@ -1,6 +1,7 @@
 //! Forwards a program's stdout or stderr to the worker's own, and copies it to the attempt's log.
 
 use std::os::fd::AsFd;
+use std::time::Duration;
 
 use futures::future::OptionFuture;
 use rustix::io::ioctl_fionread;
@@ -15,6 +16,9 @@ use crate::output::Output;
 
 /// The usual capacity of a pipe. A read then ends where a write ended, so the lines of concurrent programs stay whole.
 const READ_BYTES: usize = 64 << 10;
+/// How long a program waits for the reader of the worker's stdout. After that, its lines are dropped and counted.
+const READER_PATIENCE: Duration = Duration::from_secs(5);
+const READER_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A request to log the bytes that are in stdout's pipe. It is dropped once they are logged.
 type DrainRequest = oneshot::Sender<()>;
@@ -50,6 +54,14 @@ impl Order {
     }
 }
 
+/// A slow reader slows the program down, as it does if the program inherits stdout.
+async fn wait_for_reader(output: &Output, piece: &[u8]) {
+    let deadline = clock::monotonic() + READER_PATIENCE;
+    while output.would_begin_dropping(piece) && clock::monotonic() < deadline {
+        sleep(READER_POLL_INTERVAL).await;
+    }
+}
+
 /// Runs until the last process closes the stream, which may be long after the attempt has ended.
 pub async fn forward(
     mut stream: impl AsyncRead + AsFd + Unpin,
@@ -78,6 +90,9 @@ pub async fn forward(
                 log.iter().for_each(|log| lines.flush(&mut log.lock().pages));
                 continue;
             }
+        }
+        if matches!(order, Order::Stdout(_)) {
+            wait_for_reader(output, &piece).await;
         }
         // A write error is harmless: a closed stream has no reader.
         _ = output.write(&piece);
