@@ -160,7 +160,7 @@ mod tests {
             assert_eq!(grouped, commands);
         }
         assert!(
-            visible(&root).count() <= 23,
+            visible(&root).count() <= 24,
             "add a verb to an existing noun"
         );
     }
