@@ -15,7 +15,7 @@ export interface CurrentAttempt {
   readonly unused: Set<object>;
   readonly hasReturned: boolean;
   /** Set if the worker captures task logs. */
-  readonly log?: { write(record: string): void };
+  readonly log?: { write(record: string): void } | undefined;
 }
 
 /** Timers and connections that a handler created keep its context, but no longer belong to it once it has returned. */

@@ -48,7 +48,7 @@ OTHERS = {
     "resources": "`backup.resources`",
     "topologySpread": "spreads the nodes over machines",
     "replicas, persistence, minReadySeconds, updateStrategy, podDisruptionBudget, annotations": "of the StatefulSet",
-    "service, serviceMonitor, prometheusRule, grafanaDashboard, networkPolicy, hooks, test, pushWorkers": "of other objects",
+    "service, serviceMonitor, prometheusRule, grafanaDashboard, networkPolicy, hooks, test, pushWorkers, settings, applySettings": "of other objects",
     "backup": "the job's own",
 }
 

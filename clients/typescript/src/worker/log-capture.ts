@@ -124,11 +124,15 @@ export const taskLogMeta: object = {
   },
 };
 
+// biome-ignore lint/suspicious/noTsIgnore: only programs without the types of Node.js have an error here.
+/** @ts-ignore Without the types of Node.js, this is `any`. */
+type LogStream = import("node:stream").Writable;
+
 /**
  * Returns a destination for loggers such as pino and winston. Each write becomes a record in the log of the calling
  * handler's attempt. Writes are ignored outside of handlers, and if the worker's option `logs` is off.
  */
-export function taskLogStream(): Writable {
+export function taskLogStream(): LogStream {
   return new Writable({
     objectMode: true,
     write(chunk, _encoding, done) {
