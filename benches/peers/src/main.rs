@@ -3,6 +3,7 @@
 mod load;
 mod peer;
 mod peers;
+mod plan;
 mod report;
 mod server;
 
@@ -13,6 +14,12 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::LazyLock;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+static RUN: LazyLock<u32> = LazyLock::new(|| uuid::Uuid::new_v4().as_fields().0);
 
 #[derive(Parser)]
 #[command(about = "Durable task-queue benchmark: corndogs and its peers")]
@@ -32,9 +39,20 @@ enum Command {
         /// Files written by `compare` or `run`
         #[arg(default_value = "results.jsonl")]
         files: Vec<PathBuf>,
+        #[command(flatten)]
+        ratios: Ratios,
     },
     /// Serve the in-memory queue that `memory-stream` measures
     MemoryServer { addr: SocketAddr },
+    /// Serve the unary calls that `echo` measures
+    EchoServer { addr: SocketAddr },
+}
+
+#[derive(Args)]
+struct Ratios {
+    /// Names in the tables to compare each rate with, round by round
+    #[arg(long, value_delimiter = ',')]
+    baseline: Vec<String>,
 }
 
 #[derive(Args)]
@@ -59,7 +77,7 @@ struct Options {
 
 #[derive(Args)]
 struct Compare {
-    /// Peers to measure [default: all]
+    /// Peers to measure; PEER@NAME selects one --corndogs-bin [default: all]
     #[arg(long, value_delimiter = ',')]
     peers: Vec<String>,
     /// How many times to start and measure each peer
@@ -68,6 +86,11 @@ struct Compare {
     /// Addresses of a running corndogs cluster, measured beside the peers
     #[arg(long, value_delimiter = ',')]
     corndogs: Vec<String>,
+    /// Corndogs binary to start with new data for each measurement; repeatable
+    #[arg(long, value_name = "NAME=PATH [SERVER ARGUMENTS]")]
+    corndogs_bin: Vec<plan::Binary>,
+    #[command(flatten)]
+    ratios: Ratios,
     #[command(flatten)]
     options: Options,
 }
@@ -93,36 +116,32 @@ async fn main() -> Result<()> {
     match Cli::parse().command {
         Command::Compare(compare) => run_compare(compare).await,
         Command::Run(run) => run_one(run).await,
-        Command::Report { files } => print_report(&files),
+        Command::Report { files, ratios } => print_report(&files, &ratios.baseline),
+        Command::EchoServer { addr } => peers::echo::listen(addr).await,
         Command::MemoryServer { addr } => peers::memory::listen(addr).await,
     }
 }
 
 async fn run_compare(compare: Compare) -> Result<()> {
-    let names: Vec<&str> = match compare.peers.is_empty() {
-        true => peers::TARGETS.iter().map(|t| t.name).collect(),
-        false => compare.peers.iter().map(String::as_str).collect(),
-    };
+    let trials = plan::trials(&compare.peers, &compare.corndogs, &compare.corndogs_bin)?;
+    let options = compare.options;
     for repetition in 1..=compare.repetitions {
-        for &name in &names {
-            let target = peers::find(name)?;
-            let result = match target.start {
+        for trial in &trials {
+            let _running = match &trial.start {
                 Some((script, variant)) => match server::Server::start(script, variant)? {
-                    Some(_running) => {
-                        let addrs: Vec<_> = target.addrs.iter().map(|a| a.to_string()).collect();
-                        measure(name, name, &addrs, repetition, &compare.options).await
-                    }
-                    None => Ok(()),
+                    None => continue,
+                    running => running,
                 },
-                None if compare.corndogs.is_empty() => Ok(()),
-                None => measure(name, name, &compare.corndogs, repetition, &compare.options).await,
+                None => None,
             };
-            if let Err(error) = result {
-                eprintln!("{name}: {error:#}");
+            let label = &trial.label;
+            if let Err(error) = measure(trial.peer, label, &trial.addrs, repetition, &options).await
+            {
+                eprintln!("{label}: {error:#}");
             }
         }
     }
-    print_report(&[compare.options.out])
+    print_report(&[options.out], &compare.ratios.baseline)
 }
 
 async fn run_one(run: Run) -> Result<()> {
@@ -135,7 +154,7 @@ async fn run_one(run: Run) -> Result<()> {
     for repetition in 1..=run.repetitions {
         measure(target.name, label, &addrs, repetition, &run.options).await?;
     }
-    print_report(&[run.options.out])
+    print_report(&[run.options.out], &[])
 }
 
 async fn measure(
@@ -153,6 +172,7 @@ async fn measure(
         let peer = peers::connect(name, addrs, options.connections.min(workers)).await?;
         load::measure(peer.as_ref(), workers, &options.load, |mut m| {
             m.peer = label.into();
+            m.run = *RUN;
             m.repetition = repetition;
             eprintln!(
                 "{label} C={workers} {} {}: {:.0} tasks/s, p50 {} us, p99 {} us, {} left",
@@ -167,7 +187,7 @@ async fn measure(
     Ok(())
 }
 
-fn print_report(files: &[PathBuf]) -> Result<()> {
+fn print_report(files: &[PathBuf], baselines: &[String]) -> Result<()> {
     let mut all: Vec<Measurement> = Vec::new();
     for file in files {
         let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;
@@ -175,6 +195,6 @@ fn print_report(files: &[PathBuf]) -> Result<()> {
             all.push(serde_json::from_str(line)?);
         }
     }
-    println!("{}", report::markdown(&all));
+    println!("{}", report::markdown(&all, baselines));
     Ok(())
 }
