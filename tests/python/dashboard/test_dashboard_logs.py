@@ -128,7 +128,7 @@ def test_missing_or_unavailable_log_is_explained(server: Server, lease: Lease, o
     expect(page.get_by_text("The log could not be loaded. Busy.")).to_be_visible()
     expect(page.get_by_role("button", name="Fail attempt")).to_be_enabled()
     page.unroute("**/ReadTaskLogs")
-    expect(page.get_by_text("--logs failed or CORNDOGS_TASK_LOGS=failed")).to_be_visible()
+    expect(page.get_by_text("--logs failed or CORNDOGS_TASK_LOGS=failed")).to_contain_text("call WriteTaskLogs")
 
 
 @pytest.mark.parametrize(("reads", "calls"), [("", 0), (', { roles = ["read"], queues = ["other"] }', 1)], ids=["none", "other"])

@@ -89,7 +89,8 @@ export function TaskLog({ uuid, outcomes, mayRead }) {
   if (log.isDenied) return html`<p class="soft">To see this task's log, you need the role <code>read</code> for its queue.</p>`;
   if (!log.attempt) {
     return html`<p class="soft">No log is stored. To capture logs, start workers with <code>--logs failed</code> or${" "}
-      <code>CORNDOGS_TASK_LOGS=failed</code>. Use <code>all</code> to keep those of successful attempts too.</p>`;
+      <code>CORNDOGS_TASK_LOGS=failed</code>. Use <code>all</code> to keep those of successful attempts too.${" "}
+      Workers without a client library call <code>WriteTaskLogs</code>.</p>`;
   }
   const attempts = [...new Set([...(data?.attempts ?? []), log.attempt].map(Number))].sort((a, b) => b - a);
   const options = attempts.map(one => {
