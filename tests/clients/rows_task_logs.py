@@ -9,6 +9,8 @@ from gate import Gate
 from harness import Adapter, Trial, until
 from rows_tasks import STAY, WAIT
 
+from corndogs_client._proto import logs_pb2 as pb
+
 FAIL = {"do": "fail", "text": "it failed", "cause": "a cause"}
 needs_logs = needs("task_logs", "task_log_calls")
 
@@ -99,6 +101,31 @@ def row_105_no_outcome_waits_for_a_log_which_is_sent_again(trial: Trial) -> None
     gate.refuse = lambda call: None
     trial.await_log(uuid, "line 0")
     assert not any(call.key for call in gate.of("WriteTaskLogs"))
+
+
+@needs_logs
+def row_105_a_page_that_the_server_drops_is_sent_again(trial: Trial) -> None:
+    gate, dropped_pages, indexes = trial.gate(), {1}, list[int]()
+
+    def drop(data: bytes) -> bytes:
+        request = pb.WriteTaskLogsRequest.FromString(data)
+        indexes[:] = [index for index, write in enumerate(request.writes) if write.page in dropped_pages]
+        for index in indexes:
+            # The server ignores an attempt that has not started.
+            request.writes[index].attempt += 1
+        return request.SerializeToString()
+
+    def report(data: bytes) -> bytes:
+        dropped = [*pb.WriteTaskLogsResponse.FromString(data).dropped, *indexes]
+        return pb.WriteTaskLogsResponse(dropped=sorted(dropped)).SerializeToString()
+
+    gate.rewrite["WriteTaskLogs"], gate.rewrite_response["WriteTaskLogs"] = drop, report
+    logging_worker(trial, "failed", gate)
+    uuid = trial.submit(log("line " + "x" * 900, 12), FAIL, maxAttempts=1)
+    trial.await_log(uuid, r"(?s)omitted].* 11\n", attempt=1)
+    dropped_pages.clear()
+    text = until(lambda: "omitted]" not in (text := trial.log(uuid, attempt=1)) and text, "the dropped page")
+    assert [int(line.split()[-1]) for line in lines(text, "line")] == list(range(12))
 
 
 @needs("task_logs")

@@ -8,6 +8,8 @@ import { startServer } from "corndogs-client/testing";
 import { type Job, taskLogMeta, taskLogStream, Worker } from "corndogs-client/worker";
 import { LogPages } from "../src/link/log-pages.js";
 import type { HeldTask, Output } from "../src/link/messages.js";
+import { TaskLogs } from "../src/link/task-logs.js";
+import type { Nodes } from "../src/nodes.js";
 import { LogWriter } from "../src/worker/log-capture.js";
 import { recorder, until, working } from "./helpers.js";
 
@@ -98,6 +100,30 @@ test("a flood that outruns the link thread is bounded, keeps its start and its e
   assert.match(first?.text ?? "", /^\S+ \.+0\n/);
   assert.match(last?.text ?? "", /\.9999\n$/);
   assert.equal(Number(last?.offset) + Number(last?.bytes), 10_000_000);
+});
+
+test("a full buffer drops the oldest successful attempts first, and leaves their gaps", async (t) => {
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  const writes: { uuid: string; offset: number; text: string }[] = [];
+  const tryOnce = async (_node: unknown, _method: string, body: string) => {
+    writes.push(...JSON.parse(body).writes);
+    return {};
+  };
+  const nodes = { tryOnce, token: { header: () => undefined } } as unknown as Nodes;
+  const logs = new TaskLogs({ keepsAll: true, backlog: new Int32Array(1) }, nodes, recorder());
+  const text = `${"x".repeat(4095)}\n`.repeat(16);
+  for (let id = 0; id < 150; id++) {
+    logs.write({ kind: "output", id, task: { uuid: String(id), attempt: "1" }, text, omittedBytes: 0 });
+    logs.end(id, id >= 100);
+  }
+  await logs.flush();
+  await until(() => new Set(writes.map(({ uuid }) => uuid)).size === 150);
+  assert.ok(writes.reduce((sum, write) => sum + write.text.length, 0) <= 8 << 20);
+  const gaps = writes.filter((write) => !write.text).map(({ uuid, offset }) => [Number(uuid), offset]);
+  assert.deepEqual(
+    gaps,
+    gaps.map((_, index) => [100 + index, 65_536]),
+  );
 });
 
 test("the option wins over the environment variable, and an invalid value names its source", (t) => {

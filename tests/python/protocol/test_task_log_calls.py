@@ -4,12 +4,16 @@ import hashlib
 import json
 import os
 import random
+import shutil
+import subprocess
 import urllib.error
 import urllib.request
+from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import pytest
 from polling import until
-from servers import PATIENCE, metric
+from servers import PATIENCE, Server, metric
 
 PAGE = 4096
 LOG_BYTES = 'corndogs_history_bytes{kind="logs"}'
@@ -165,6 +169,39 @@ def test_flood_evicts_only_the_oldest_logs_of_its_own_queue(start, clock):
     kinds = {incident["kind"] for incident in api.call("GetOverview", withIncidents=True).get("incidents", [])}
     assert not kinds & {"evicted", "rejected"}
     assert metric(port, 'corndogs_history_evicted_total{kind="records"}') == 0
+
+
+@pytest.fixture
+def small_disk(tmp_path: Path) -> Iterator[Path]:
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=400m", "corndogs-test", tmp_path], check=False).returncode:
+        pytest.skip("optional: needs permission to mount")
+    yield tmp_path
+    subprocess.run(["umount", "--lazy", tmp_path], check=True)
+
+
+def test_almost_full_disk_drops_logs_and_harms_no_task(small_disk: Path, start: Callable[..., Server]) -> None:
+    api = Api(start(home=small_disk))
+    finished, running = api.running(keepResult=True), api.running(keepResult=True)
+    api.call("CompleteTask", uuid=finished, attempt=1, result="b2xk")
+    api.write(running, "before\n")
+
+    def incidents() -> set[str]:
+        return {incident["kind"] for incident in api.call("GetOverview", withIncidents=True).get("incidents", [])}
+
+    # With 40 MiB, the server accepts only what finishes tasks.
+    with open(small_disk / "filler", "wb") as filler:
+        os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(small_disk).free - (40 << 20))
+    until(lambda: "disk" in incidents(), "the disk's incident")
+    text = "before\nduring\n"
+    assert api.call("WriteTaskLogs", writes=[{"uuid": running, "attempt": 1, "text": text}]) == {"dropped": [0]}
+    assert metric(api.server.http_port, 'corndogs_task_log_dropped_bytes_total{reason="disk"}') == len(text)
+    api.call("CompleteTask", uuid=running, attempt=1, result="bmV3")
+    assert [api.call("GetTask", uuid=uuid)["result"] for uuid in (finished, running)] == ["b2xk", "bmV3"]
+    assert (api.read(running), incidents()) == (["before\n"], {"disk"})
+
+    (small_disk / "filler").unlink()
+    api.write(running, text)
+    assert api.read(running) == [text]
 
 
 def test_logs_expire(start, clock):

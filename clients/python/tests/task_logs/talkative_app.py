@@ -11,10 +11,15 @@ import time
 from datetime import timedelta
 
 from corndogs_client import App, Canceled, current_job
+from corndogs_client._task_logs import sender
 
 LIMIT = timedelta(milliseconds=500)
 app = App(os.environ["QUEUE"])
 log = logging.getLogger("shop")
+sender._PAUSE_S = float(os.environ.get("PAUSE_S", sender._PAUSE_S))
+samples: list[int] = []
+if "PROFILE" in os.environ:
+    signal.signal(signal.SIGVTALRM, lambda number, _: samples.append(number))
 
 
 @app.task
@@ -79,3 +84,22 @@ async def return_after_cancel() -> None:
         await current_job().await_("approval")
     except Canceled:
         print("compensated")
+
+
+@app.task
+def get_sampled() -> bool:
+    for _ in range(2000):
+        signal.raise_signal(signal.SIGVTALRM)
+    while not samples:
+        time.sleep(0.01)
+    return True
+
+
+def fork_worker() -> None:
+    """Creates the worker before a fork, as a preforking server does. Only a failure wakes its sender."""
+    sender._INTERVAL_S = 600
+    worker = app.worker(logs="failed")
+    if os.fork() == 0:
+        asyncio.run(worker.run())
+    else:
+        os.wait()

@@ -41,3 +41,8 @@ def test_time_limit_reports_the_stack_of_a_process_that_holds_the_gil(shared_ser
     with worker(shared_server, *PROCESSES) as trial:
         _, found = run_until_dead(trial, "hold_gil")
     assert functions_in(found["errorDetails"]["stackTrace"]) == ["hold_gil"]
+
+
+def test_stack_dumps_do_not_block_a_process_whose_profiler_uses_their_signal(shared_server: Server) -> None:
+    with worker(shared_server, *PROCESSES, PROFILE="1") as trial:
+        assert trial.result(trial.submit(function="get_sampled", arguments={}, maxAttempts=1)) is True

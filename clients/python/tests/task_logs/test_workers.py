@@ -1,8 +1,14 @@
 """Task logs of `corndogs-worker`, beyond the client contract."""
 
+import os
+import signal
 import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
 
 import pytest
+from harness import Trial
 from polling import until
 from servers import PATIENCE, Server
 from talkative import PROCESSES, command, run_until_dead, wait_for_log, worker
@@ -38,3 +44,33 @@ def test_function_that_returns_after_a_cancellation_keeps_its_log(shared_server:
         trial.call("CancelTask", uuid=uuid)
         trial.ends(uuid, "canceled")
         assert wait_for_log(trial, uuid, "compensated") == ["compensated"]
+
+
+def test_worker_that_was_created_before_a_fork_sends_a_failures_log(shared_server: Server, tmp_path: Path) -> None:
+    trial = Trial("python", shared_server, tmp_path)
+    args = [sys.executable, "-c", "import talkative_app; talkative_app.fork_worker()"]
+    with subprocess.Popen(args, env=command(shared_server, trial.queue)["env"], start_new_session=True) as parent:
+        try:
+            uuid, _ = run_until_dead(trial, "talk", how="raise")
+            assert wait_for_log(trial, uuid, "last words")[0] == "row 7"
+        finally:
+            os.killpg(parent.pid, signal.SIGKILL)
+
+
+def test_capture_resumes_after_the_servers_upgrade(
+    start: Callable[..., Server], capfd: pytest.CaptureFixture[str]
+) -> None:
+    server = start("--hold-version", "8")
+    with worker(server, "--logs", "failed", PAUSE_S="0.2") as trial:
+        run_until_dead(trial, "talk", how="raise")
+        until(lambda: "task logs are not captured" in capfd.readouterr().err, "the warning")
+        server.stop()
+        server.options = ()
+        server.start_again()
+        uuids = []
+
+        def has_new_log() -> bool:
+            uuids.append(run_until_dead(trial, "talk", how="raise")[0])
+            return any("row 7" in trial.log(uuid) for uuid in uuids)
+
+        until(has_new_log, "the log of a task after the upgrade")
