@@ -1,13 +1,18 @@
 import com.google.gson.Gson;
 import com.google.protobuf.ByteString;
 import corndogs.v1alpha1.Corndogs.CompleteTaskRequest;
+import corndogs.v1alpha1.Corndogs.CompleteTaskResponse;
 import corndogs.v1alpha1.Corndogs.ExtendTaskRequest;
+import corndogs.v1alpha1.Corndogs.ExtendTaskResponse;
 import corndogs.v1alpha1.Corndogs.FailTaskRequest;
+import corndogs.v1alpha1.Corndogs.FailTaskResponse;
 import corndogs.v1alpha1.Corndogs.GetNextTaskRequest;
 import corndogs.v1alpha1.Corndogs.ReleaseTaskRequest;
+import corndogs.v1alpha1.Corndogs.ReleaseTaskResponse;
 import corndogs.v1alpha1.Corndogs.SubmitTaskRequest;
 import corndogs.v1alpha1.Corndogs.Task;
 import corndogs.v1alpha1.Corndogs.UpdateTaskRequest;
+import corndogs.v1alpha1.Corndogs.UpdateTaskResponse;
 import corndogs.v1alpha1.CorndogsServiceGrpc;
 import corndogs.v1alpha1.CorndogsServiceGrpc.CorndogsServiceBlockingStub;
 import corndogs.v1alpha1.Figures.GetQueueFiguresRequest;
@@ -26,7 +31,9 @@ import java.util.List;
 import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
-import java.util.function.BooleanSupplier;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Predicate;
+import java.util.function.Supplier;
 
 /** The order pipeline of docs/guides/grpc.md, on generated stubs. */
 public final class Orders {
@@ -43,8 +50,12 @@ public final class Orders {
 
   private record Stage(String queue, String state, String workingState, Handler handler) {}
 
+  /** A claimed task, and the `System.nanoTime()` at which the call that claimed it began. */
+  private record Lease(Task task, long requestedAt) {}
+
   private interface Handler {
-    void handle(Orders orders, Task task) throws Exception;
+    /** Ends the task's stage. Returns the task that this has claimed, or null. */
+    Lease handle(Orders orders, Task task, GetNextTaskRequest claim) throws Exception;
   }
 
   /** The payload of a task in the queue `orders`. */
@@ -136,12 +147,14 @@ public final class Orders {
     return withKey("order-" + id).submitTask(newTask("orders", "new", order.toPayload())).getTask();
   }
 
-  /** Makes a call on a claimed task. The call returns whether its response has a task. */
-  private static void change(BooleanSupplier call) throws LeaseLost {
+  /** Makes a call on a claimed task, and returns its response. */
+  private static <R> R change(Supplier<R> call, Predicate<R> hasTask) throws LeaseLost {
     try {
-      if (!call.getAsBoolean()) {
+      var response = call.get();
+      if (!hasTask.test(response)) {
         throw new LeaseLost();
       }
+      return response;
     } catch (StatusRuntimeException error) {
       if (error.getStatus().getCode() == Status.Code.FAILED_PRECONDITION) {
         throw new LeaseLost();
@@ -156,24 +169,45 @@ public final class Orders {
     }
     var request = ExtendTaskRequest.newBuilder().setUuid(task.getUuid()).setAttempt(task.getAttempt());
     request.setCurrentState(task.getCurrentState()); // Detects an expired lease.
-    change(() -> withNewKey().extendTask(request.build()).hasTask());
+    change(() -> withNewKey().extendTask(request.build()), ExtendTaskResponse::hasTask);
   }
 
   /** An empty payload keeps the task's payload. An omitted priority would become 0. */
-  private void update(Task task, String state, ByteString payload) throws LeaseLost {
-    var request = UpdateTaskRequest.newBuilder().setUuid(task.getUuid()).setAttempt(task.getAttempt());
-    request.setCurrentState(task.getCurrentState()).setNewState(state).setPayload(payload).setPriority(task.getPriority());
-    change(() -> withNewKey().updateTask(request.build()).hasTask());
-  }
-
-  private void complete(Task task, CompleteTaskRequest.Builder request) throws LeaseLost {
+  private UpdateTaskResponse update(Task task, UpdateTaskRequest.Builder request) throws LeaseLost {
     request.setUuid(task.getUuid()).setAttempt(task.getAttempt());
-    change(() -> withNewKey().completeTask(request.build()).hasTask());
+    request.setCurrentState(task.getCurrentState()).setPriority(task.getPriority());
+    return change(() -> withNewKey().updateTask(request.build()), UpdateTaskResponse::hasTask);
   }
 
-  private void release(Task task) throws LeaseLost {
+  private void checkpoint(Task task, ByteString payload) throws LeaseLost {
+    update(task, UpdateTaskRequest.newBuilder().setNewState(task.getCurrentState()).setPayload(payload));
+  }
+
+  /** Hands the task to its next stage, and claims another in the same call. Returns null if it got none. */
+  private Lease move(Task task, String state, GetNextTaskRequest claim) throws LeaseLost {
+    var request = UpdateTaskRequest.newBuilder().setNewState(state);
+    if (!stopping) {
+      request.setClaimNext(claim);
+    }
+    var now = System.nanoTime();
+    var response = update(task, request);
+    return response.hasClaimedTask() ? new Lease(response.getClaimedTask(), now) : null;
+  }
+
+  /** Completes the task, and claims another in the same call. Returns null if it got none. */
+  private Lease complete(Task task, CompleteTaskRequest.Builder request, GetNextTaskRequest claim) throws LeaseLost {
+    request.setUuid(task.getUuid()).setAttempt(task.getAttempt());
+    if (!stopping) {
+      request.setClaimNext(claim);
+    }
+    var now = System.nanoTime();
+    var response = change(() -> withNewKey().completeTask(request.build()), CompleteTaskResponse::hasTask);
+    return response.hasClaimedTask() ? new Lease(response.getClaimedTask(), now) : null;
+  }
+
+  private void release(Task task, boolean hasBegun) throws LeaseLost {
     var request = ReleaseTaskRequest.newBuilder().setUuid(task.getUuid()).setAttempt(task.getAttempt());
-    change(() -> withNewKey().releaseTask(request.setHasBegun(true).build()).hasTask());
+    change(() -> withNewKey().releaseTask(request.setHasBegun(hasBegun).build()), ReleaseTaskResponse::hasTask);
   }
 
   private void fail(Task task, Exception error) throws LeaseLost {
@@ -181,49 +215,58 @@ public final class Orders {
     var request = FailTaskRequest.newBuilder().setUuid(task.getUuid()).setAttempt(task.getAttempt());
     request.setMessage(message.substring(0, Math.min(message.length(), 250))); // The limit is 1,024 bytes.
     request.setRetryAfter(error instanceof Rejected ? -1 : 0);
-    change(() -> withNewKey().failTask(request.build()).hasTask());
+    change(() -> withNewKey().failTask(request.build()), FailTaskResponse::hasTask);
   }
 
-  private void charge(Task task) throws LeaseLost, Rejected {
+  private Lease charge(Task task, GetNextTaskRequest claim) throws LeaseLost, Rejected {
     var order = Order.of(task);
     if (order.items.contains("yacht")) {
       throw new Rejected("card declined");
     }
     System.out.println("charged " + order.id);
-    update(task, "paid", ByteString.EMPTY);
+    return move(task, "paid", claim);
   }
 
-  private void pack(Task task) throws LeaseLost, Stopping, InterruptedException {
+  private Lease pack(Task task, GetNextTaskRequest claim) throws LeaseLost, Stopping, InterruptedException {
     var order = Order.of(task);
     while (order.packed < order.items.size()) {
       heartbeat(task);
       Thread.sleep(100); // The work.
       System.out.println("packed " + order.id + " " + order.items.get(order.packed));
       order.packed++;
-      update(task, task.getCurrentState(), order.toPayload());
+      checkpoint(task, order.toPayload());
     }
     var receipt = newTask("receipts", "unsent", ByteString.copyFromUtf8(order.id));
-    complete(task, CompleteTaskRequest.newBuilder().setNextTask(receipt));
+    return complete(task, CompleteTaskRequest.newBuilder().setNextTask(receipt), claim);
   }
 
-  private void sendReceipt(Task task) throws LeaseLost {
+  private Lease sendReceipt(Task task, GetNextTaskRequest claim) throws LeaseLost {
     System.out.println("notified " + task.getPayload().toStringUtf8());
-    complete(task, CompleteTaskRequest.newBuilder());
+    return complete(task, CompleteTaskRequest.newBuilder(), claim);
   }
 
-  private void process(Task task, Handler handler) throws LeaseLost {
+  /** Returns the task to process next, or null. */
+  private Lease process(Lease lease, Handler handler, GetNextTaskRequest claim) throws LeaseLost {
+    var task = lease.task();
+    if (stopping) {
+      release(task, false);
+      return null;
+    }
     try {
-      // A retried claim returns its first response, whose lease may have ended since.
-      heartbeat(task);
-      handler.handle(this, task);
+      // A retried call returns its first response, whose lease may have ended since.
+      if (System.nanoTime() - lease.requestedAt() > TimeUnit.SECONDS.toNanos(1)) {
+        heartbeat(task);
+      }
+      return handler.handle(this, task, claim);
     } catch (LeaseLost | StatusRuntimeException error) {
       // A call that failed may have taken effect.
       throw error;
     } catch (Stopping stop) {
-      release(task);
+      release(task, true);
     } catch (Exception error) {
       fail(task, error);
     }
+    return null;
   }
 
   private void work(Stage stage) throws InterruptedException {
@@ -236,9 +279,11 @@ public final class Orders {
         .build();
     while (!stopping) {
       try {
+        var now = System.nanoTime();
         var response = withNewKey().getNextTask(claim);
-        if (response.hasTask()) {
-          process(response.getTask(), stage.handler());
+        var lease = response.hasTask() ? new Lease(response.getTask(), now) : null;
+        while (lease != null) {
+          lease = process(lease, stage.handler(), claim);
         }
       } catch (LeaseLost lost) {
         System.err.println("lease lost");

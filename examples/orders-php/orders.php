@@ -35,6 +35,14 @@ final class Stopping extends Exception
     public static bool $isRequested = false;
 }
 
+/** A claimed task, and the `hrtime(true)` at which the call that claimed it began. */
+final class Lease
+{
+    public function __construct(public readonly array $task, public readonly int $requestedAt)
+    {
+    }
+}
+
 /** A permanent error, which a retry cannot fix. */
 final class Rejected extends Exception
 {
@@ -102,8 +110,8 @@ function submit(string $id, array $items): array
     return call('SubmitTask', new_task('orders', 'new', $payload), "order-$id")['task'];
 }
 
-/** Makes a call on a claimed task. */
-function change(array $task, string $method, array $fields = []): void
+/** Makes a call on a claimed task, and returns its response. */
+function change(array $task, string $method, array $fields): array
 {
     try {
         $response = call($method, ['uuid' => $task['uuid'], 'attempt' => $task['attempt'], ...$fields]);
@@ -113,12 +121,18 @@ function change(array $task, string $method, array $fields = []): void
     if (!isset($response['task'])) {
         throw new LeaseLost();
     }
+    return $response;
+}
+
+function is_stopping(): bool
+{
+    pcntl_signal_dispatch();
+    return Stopping::$isRequested;
 }
 
 function heartbeat(array $task): void
 {
-    pcntl_signal_dispatch();
-    if (Stopping::$isRequested) {
+    if (is_stopping()) {
         throw new Stopping();
     }
     // The state detects an expired lease.
@@ -126,14 +140,19 @@ function heartbeat(array $task): void
 }
 
 /** An empty payload keeps the task's payload. An omitted priority would become 0. */
-function update(array $task, string $state, string $payload = ''): void
+function new_update(array $task, string $state, string $payload = ''): array
 {
-    change($task, 'UpdateTask', [
+    return [
         'currentState' => $task['currentState'],
         'newState' => $state,
         'payload' => base64_encode($payload),
         'priority' => $task['priority'] ?? 0,
-    ]);
+    ];
+}
+
+function checkpoint(array $task, string $payload): void
+{
+    change($task, 'UpdateTask', new_update($task, $task['currentState'], $payload));
 }
 
 function payload(array $task): string
@@ -141,17 +160,18 @@ function payload(array $task): string
     return base64_decode($task['payload'] ?? '');
 }
 
-function charge(array $task): void
+/** Each handler returns the call that ends its stage, and that call's fields. */
+function charge(array $task): array
 {
     $order = json_decode(payload($task), true, flags: JSON_THROW_ON_ERROR);
     if (in_array('yacht', $order['items'], true)) {
         throw new Rejected('card declined');
     }
     echo "charged {$order['id']}\n";
-    update($task, 'paid');
+    return ['UpdateTask', new_update($task, 'paid')];
 }
 
-function pack_items(array $task): void
+function pack_items(array $task): array
 {
     $order = json_decode(payload($task), true, flags: JSON_THROW_ON_ERROR);
     foreach (array_slice($order['items'], $order['packed']) as $item) {
@@ -159,23 +179,43 @@ function pack_items(array $task): void
         usleep(100_000); // The work.
         echo "packed {$order['id']} $item\n";
         $order['packed']++;
-        update($task, $task['currentState'], json_encode($order, JSON_THROW_ON_ERROR));
+        checkpoint($task, json_encode($order, JSON_THROW_ON_ERROR));
     }
-    change($task, 'CompleteTask', ['nextTask' => new_task('receipts', 'unsent', $order['id'])]);
+    return ['CompleteTask', ['nextTask' => new_task('receipts', 'unsent', $order['id'])]];
 }
 
-function notify(array $task): void
+function notify(array $task): array
 {
     echo 'notified ' . payload($task) . "\n";
-    change($task, 'CompleteTask');
+    return ['CompleteTask', []];
 }
 
-function process(array $task, callable $handler): void
+/** Ends the stage, and claims another task in the same call. */
+function finish(array $task, string $method, array $fields, ?array $claimNext): ?Lease
 {
+    if ($claimNext !== null && !is_stopping()) {
+        $fields['claimNext'] = $claimNext;
+    }
+    $now = hrtime(true);
+    $response = change($task, $method, $fields);
+    return isset($response['claimedTask']) ? new Lease($response['claimedTask'], $now) : null;
+}
+
+/** Returns the task to process next. */
+function process(Lease $lease, callable $handler, ?array $claimNext): ?Lease
+{
+    $task = $lease->task;
+    if (is_stopping()) {
+        change($task, 'ReleaseTask', ['hasBegun' => false]);
+        return null;
+    }
     try {
-        // A retried claim returns its first response, whose lease may have ended since.
-        heartbeat($task);
-        $handler($task);
+        // A retried call returns its first response, whose lease may have ended since.
+        if (hrtime(true) - $lease->requestedAt > 1_000_000_000) {
+            heartbeat($task);
+        }
+        [$method, $fields] = $handler($task);
+        return finish($task, $method, $fields, $claimNext);
     } catch (LeaseLost | CallFailed $error) {
         // A call that failed may have taken effect.
         throw $error;
@@ -185,6 +225,7 @@ function process(array $task, callable $handler): void
         $message = substr($error->getMessage(), 0, 250); // The limit is 1,024 bytes.
         change($task, 'FailTask', ['message' => $message, 'retryAfter' => $error instanceof Rejected ? -1 : 0]);
     }
+    return null;
 }
 
 function work(string $stage): void
@@ -200,11 +241,15 @@ function work(string $stage): void
         'worker' => gethostname() . '-' . getmypid(),
         'waitMs' => 5000,
     ];
-    while (!Stopping::$isRequested) {
+    while (!is_stopping()) {
         try {
+            $now = hrtime(true);
             $response = call('GetNextTask', $claim);
-            if (isset($response['task'])) {
-                process($response['task'], $handler);
+            // Servers up to 0.5.0 reject this field in JSON.
+            $claimNext = in_array('claim_next', $response['capabilities'] ?? [], true) ? $claim : null;
+            $lease = isset($response['task']) ? new Lease($response['task'], $now) : null;
+            while ($lease !== null) {
+                $lease = process($lease, $handler, $claimNext);
             }
         } catch (LeaseLost) {
             fwrite(STDERR, "lease lost\n");
@@ -212,7 +257,6 @@ function work(string $stage): void
             fwrite(STDERR, "call failed: {$error->getMessage()}\n");
             sleep(1);
         }
-        pcntl_signal_dispatch();
     }
 }
 

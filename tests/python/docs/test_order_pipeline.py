@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from order_pipeline import Pipeline, Session, call
 from polling import PATIENCE, until
-from servers import Server
+from servers import Server, metric
 
 # An order that no worker finishes during a test.
 MANY_ITEMS = [f"item{number}" for number in range(2000)]
@@ -120,6 +120,40 @@ def test_sigterm_releases_the_task_and_the_next_worker_resumes_at_its_checkpoint
     until(lambda: len(shop.printed("packed")) > checkpoint(released), "the next item")
     packed = shop.printed("packed")
     assert packed == [f"packed 1 {item}" for item in MANY_ITEMS[: len(packed)]]
+
+
+@pytest.mark.parametrize(
+    ("stage", "queue", "state", "printed"), [("charge", "orders", "new", "charged"), ("notify", "receipts", "unsent", "notified")]
+)
+def test_busy_worker_makes_one_call_per_task_and_holds_none_after_sigterm(
+    shop: Session, server: Server, stage: str, queue: str, state: str, printed: str
+) -> None:
+    payload = base64.b64encode(json.dumps({"id": "1", "items": []}).encode()).decode()
+    call(shop.address, "SubmitTasks", tasks=[{"queue": queue, "currentState": state, "payload": payload}] * 1000)
+    worker = shop.start_worker(stage)
+    until(lambda: len(shop.printed(printed)) >= 20, "20 tasks")
+    worker.terminate()
+    assert worker.wait(PATIENCE) in (0, 128 + signal.SIGTERM)
+
+    done = len(shop.printed(printed))
+    counts = call(shop.address, "GetTaskStateCounts", queue=queue)["stateCounts"]
+    assert counts == {state: str(1000 - done)} | ({"paid": str(done)} if stage == "charge" else {})
+    assert metric(server.http_port, 'corndogs_call_seconds_count{method="GetNextTask"}') == 1
+    # Only a slow call is followed by a heartbeat. Without any, the metric is not a number.
+    assert not metric(server.http_port, 'corndogs_call_seconds_count{method="ExtendTask"}') > done / 2
+
+
+def test_worker_does_not_start_a_task_that_arrives_late_and_was_canceled(shop: Session, server: Server) -> None:
+    worker = shop.start_worker("notify")
+    until(lambda: metric(server.http_port, "corndogs_waiting_claims") == 1, "a waiting claim")
+    worker.send_signal(signal.SIGSTOP)
+    uuid = call(shop.address, "SubmitTask", queue="receipts", currentState="unsent")["task"]["uuid"]
+    wait_for_state(shop, uuid, "sending")
+    call(shop.address, "CancelTask", uuid=uuid)
+    time.sleep(1)  # The guide's threshold, on the worker's own clock.
+    worker.send_signal(signal.SIGCONT)
+    until(lambda: "lease lost" in shop.log.read_text(encoding="utf-8"), "the worker's warning")
+    assert not shop.printed("notified")
 
 
 def test_worker_drops_a_task_whose_lease_expired_or_that_was_canceled(shop: Session) -> None:
