@@ -112,9 +112,10 @@ def test_without_the_option_stdout_is_inherited_and_a_time_limit_reports_stderr(
 
 
 def test_last_words_survive_sigkill_of_the_program_and_of_the_worker(shop: Shop) -> None:
-    killed = shop.submit("q", maxAttempts=1, payload="kill -9 $$")
+    killed = shop.submit("q", maxAttempts=1, payload="echo unrelated >&2; kill -9 $$")
     with shop.worker("--logs failed", 'printf "last words"; eval "$(cat)"') as worker:
         assert "last words" in shop.shown(killed, "SIGKILL")
+        assert shop.ended(killed, "dead")["task"]["lastError"] == "signal: 9 (SIGKILL); end of stderr:\nunrelated"
         hung = shop.submit("q", payload=HANG)
         until(lambda: shop.stored(hung))
         worker.send_signal(signal.SIGKILL)

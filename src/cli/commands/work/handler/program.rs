@@ -75,6 +75,12 @@ impl Handler for Program {
             biased;
             ended = process.wait() => match ended {
                 Ok(status) if status.success() => return Ok(process.completion(task).await),
+                // A killed program has not written its own error.
+                Ok(status) if status.code().is_none() => {
+                    let cause = status.to_string();
+                    let message = stderr::cause_with_tail(&cause, &process.said.lock());
+                    (cause, message)
+                }
                 Ok(status) => (status.to_string(), stderr::failure_message(&process.said.lock())),
                 Err(error) => (error.to_string(), String::new()),
             },
