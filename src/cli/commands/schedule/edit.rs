@@ -302,6 +302,8 @@ async fn modify(
         keep_pause: false,
     };
     change(&mut request)?;
+    // Another operator may have paused the schedule since it was read.
+    request.keep_pause = !schedule.paused;
     save(client, request).await
 }
 
