@@ -75,7 +75,7 @@ pub struct HistoryLimits {
     peers: Mutex<BTreeMap<u64, Volume>>,
     /// The last default limit of the archive.
     archive_bytes: Mutex<u64>,
-    pub(super) log_rate: LogRate,
+    pub(super) log_rate: Mutex<LogRate>,
 }
 
 impl HistoryLimits {
@@ -84,7 +84,7 @@ impl HistoryLimits {
             options,
             peers: Mutex::default(),
             archive_bytes: Mutex::new(u64::MAX),
-            log_rate: LogRate::default(),
+            log_rate: Mutex::default(),
         }
     }
 }
