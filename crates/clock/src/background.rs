@@ -13,3 +13,9 @@ pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static
     let job: BoxedFuture<T> = Box::pin(future);
     tokio::spawn(job)
 }
+
+/// Boxes a call's future. `Box::pin` would build it on the stack, and then copy several KiB that are still uninitialized.
+#[inline(always)]
+pub fn pin_in_place<F>(build: impl FnOnce() -> F) -> Pin<Box<F>> {
+    Box::into_pin(Box::write(Box::new_uninit(), build()))
+}

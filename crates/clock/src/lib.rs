@@ -7,6 +7,7 @@ pub mod disk_activity;
 pub mod durations;
 pub mod io_throttle;
 pub mod output;
+pub mod reclaim;
 pub mod simulation;
 pub mod systemd;
 mod test_offset;

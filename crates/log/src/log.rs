@@ -275,7 +275,7 @@ impl Log {
         if purged == 0 {
             return Ok(());
         }
-        let removed = self.files.drain(..purged).map(|file| file.path);
+        let removed = self.files.drain(..purged).map(|it| (it.path, it.file));
         let job = DiskJob::Remove(removed.collect());
         self.submit(job)
     }

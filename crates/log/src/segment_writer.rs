@@ -41,7 +41,7 @@ pub enum DiskJob {
     /// Continue in this new file, which starts with these bytes.
     Next(Arc<File>, Vec<u8>),
     /// Remove files that are no longer needed.
-    Remove(Vec<PathBuf>),
+    Remove(Vec<(PathBuf, Arc<File>)>),
 }
 
 /// Submits a job, or fails if the log has stopped.
@@ -135,10 +135,16 @@ impl SegmentWriter {
                 self.file()?.sync_all()?;
                 sync_dir(&self.dir)?;
             }
-            DiskJob::Remove(paths) => {
-                paths.iter().try_for_each(fs::remove_file)?;
+            DiskJob::Remove(files) => {
+                files
+                    .iter()
+                    .try_for_each(|(path, _)| fs::remove_file(path))?;
                 // After a power failure, a removed file must not reappear without its successor.
                 sync_dir(&self.dir)?;
+                let unread = files
+                    .into_iter()
+                    .filter_map(|(_, file)| Arc::into_inner(file));
+                corndogs_clock::reclaim::close_deleted(unread.collect());
             }
         }
         self.done.finished_jobs.fetch_add(1, Ordering::Relaxed);

@@ -1,0 +1,73 @@
+//! Frees the disk space of deleted files gradually. On a file system that discards freed blocks, deleting a large file
+//! stalls all syncs, and thus all calls, in proportion to its size.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::thread;
+use std::time::Duration;
+
+use crate::simulation;
+
+const STEP_BYTES: u64 = 1 << 20;
+const STEP_PAUSE: Duration = Duration::from_millis(2);
+/// Unless the disk has this many times their size free, calls may be waiting for the files' space.
+const MIN_FREE_FACTOR: u64 = 16;
+
+/// Closes files that have been durably deleted, and that nothing else reads. Each must be open for writing.
+pub fn close_deleted(files: Vec<File>) {
+    if !simulation::is_enabled() && is_worthwhile(&files).unwrap_or(false) {
+        // After any error, closing a file frees the rest of it.
+        let shrink_all = move || files.into_iter().for_each(|file| drop(shrink(&file)));
+        drop(
+            thread::Builder::new()
+                .name("reclaim".to_owned())
+                .spawn(shrink_all),
+        );
+    }
+}
+
+fn is_worthwhile(files: &[File]) -> io::Result<bool> {
+    let Some(first) = files.first() else {
+        return Ok(false);
+    };
+    let sizes = files.iter().map(|file| Ok(file.metadata()?.len()));
+    let bytes = sizes.sum::<io::Result<u64>>()?;
+    let disk = rustix::fs::fstatvfs(first)?;
+    let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
+    Ok(bytes > STEP_BYTES && bytes <= free_bytes / MIN_FREE_FACTOR)
+}
+
+fn shrink(file: &File) -> io::Result<()> {
+    let metadata = file.metadata()?;
+    // An operator may have copied the data directory with hard links.
+    if metadata.nlink() > 0 {
+        return Ok(());
+    }
+    for step in (0..metadata.len().div_ceil(STEP_BYTES)).rev() {
+        file.set_len(step * STEP_BYTES)?;
+        thread::sleep(STEP_PAUSE);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn file_shrinks_only_once_its_last_name_is_gone() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, link) = (dir.path().join("file"), dir.path().join("link"));
+        let (file, bytes) = (File::create(&path).unwrap(), 2 * STEP_BYTES + 1);
+        file.set_len(bytes).unwrap();
+        fs::hard_link(&path, &link).unwrap();
+        for (name, expected) in [(path, bytes), (link, 0)] {
+            fs::remove_file(name).unwrap();
+            shrink(&file).unwrap();
+            assert_eq!(file.metadata().unwrap().len(), expected);
+        }
+    }
+}
