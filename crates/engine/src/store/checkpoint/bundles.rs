@@ -27,19 +27,14 @@ type Bundle<'a> = (&'a [u8], Vec<u8>);
 pub struct Bundles<'a>(pub &'a sled::Tree);
 
 impl<'a> Bundles<'a> {
-    /// The value of one row.
-    pub fn get(&self, key: &[u8]) -> sled::Result<Option<IVec>> {
-        let Some((_, bundle)) = self.find_bundle(key)? else {
-            return Ok(None);
-        };
-        let rows = parse(&bundle)?;
-        let found = rows.binary_search_by_key(&key, |(key, _)| key).ok();
-        let value = found.and_then(|at| rows.get(at)?.1);
-        Ok(value.map(IVec::from))
+    /// The first bundle whose key is greater than this one.
+    pub fn bundle_after(&self, key: &[u8]) -> sled::Result<Option<ByteRow>> {
+        let after = (Bound::Excluded(key), Bound::Unbounded);
+        self.0.range::<&[u8], _>(after).next().transpose()
     }
 
     /// The last bundle whose key is not greater than this one.
-    fn find_bundle(&self, key: &[u8]) -> sled::Result<Option<ByteRow>> {
+    pub fn find_bundle(&self, key: &[u8]) -> sled::Result<Option<ByteRow>> {
         self.0.range::<&[u8], _>(..=key).next_back().transpose()
     }
 
@@ -97,8 +92,7 @@ impl<'a> Bundles<'a> {
         let mut changes = changes.iter().peekable();
         while let Some((first, _)) = changes.peek() {
             let old = self.find_bundle(first)?;
-            let after = (Bound::Excluded(*first), Bound::Unbounded);
-            let next = self.0.range::<&[u8], _>(after).next().transpose()?;
+            let next = self.bundle_after(first)?;
             let start = old.as_ref().map_or(*first, |(key, _)| key);
             let end = next.as_ref().map(|(key, _)| &key[..]);
             let is_here = |key: &[u8]| start <= key && end.is_none_or(|end| key < end);
@@ -206,6 +200,13 @@ fn split<'a>(rows: &BTreeMap<&'a [u8], Option<&'a [u8]>>, is_last: bool) -> Vec<
     bundles
 }
 
+/// The value of a row, which must belong to this bundle if it exists.
+pub fn find_row(bundle: &[u8], key: &[u8]) -> sled::Result<Option<IVec>> {
+    let rows = parse(bundle)?;
+    let found = rows.binary_search_by_key(&key, |(key, _)| key).ok();
+    Ok(found.and_then(|at| rows.get(at)?.1).map(IVec::from))
+}
+
 fn parse(bundle: &[u8]) -> sled::Result<Vec<RowRef<'_>>> {
     let malformed = || io::Error::new(io::ErrorKind::InvalidData, "malformed rows");
     parse_rows(bundle).ok_or_else(|| malformed().into())
@@ -262,7 +263,8 @@ mod tests {
         let last = bundles.last_key().unwrap();
         assert_eq!(last.as_deref(), model.keys().next_back().map(Vec::as_slice));
         for key in [from, to] {
-            let value = bundles.get(key).unwrap();
+            let bundle = bundles.find_bundle(key).unwrap();
+            let value = bundle.and_then(|(_, bundle)| find_row(&bundle, key).unwrap());
             assert_eq!(value.as_deref(), model.get(key).map(Vec::as_slice));
         }
     }

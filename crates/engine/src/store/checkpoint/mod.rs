@@ -7,6 +7,7 @@
 //! entries ([`packed_index`]). sled rewrites a page after every few changes, so large values are stored outside it, as
 //! [`blobs`](super::blobs).
 
+mod bundle_cache;
 pub mod bundles;
 pub mod chunk;
 pub mod database;

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::bundle_cache::BundleCache;
 use super::bundles::{Bundles, valid_rows};
 use super::legacy_rows;
 use super::raw_rows::{ByteBound, ByteRow};
@@ -51,6 +52,8 @@ pub struct Trees {
     corruption: OnceLock<(String, String)>,
     /// Bytes of keys and values that were written since sled's last flush.
     unflushed: AtomicUsize,
+    /// By table number; only bundled tables use theirs.
+    caches: Vec<BundleCache>,
 }
 
 impl std::fmt::Debug for Trees {
@@ -130,6 +133,7 @@ impl Trees {
             has_earlier_layout: false,
             corruption: OnceLock::new(),
             unflushed: AtomicUsize::new(0),
+            caches: Table::ALL.iter().map(|_| BundleCache::default()).collect(),
         };
         for table in Table::ALL {
             let tree = catch_sled_errors(path, || opened.db()?.open_tree(table.name()))?;
@@ -230,7 +234,7 @@ impl Trees {
         if !table.is_bundled() {
             return self.with_sled(|| self.tree(table).get(key));
         }
-        self.with_sled(|| Bundles(self.tree(table)).get(key))
+        self.with_sled(|| self.cache(table).get(&Bundles(self.tree(table)), key))
     }
 
     /// The last key of a table.
@@ -257,7 +261,9 @@ impl Trees {
     /// Writes key by key, since sled blocks all readers during a batch.
     pub fn write(&self, table: Table, changes: &[RowRef<'_>]) -> Result<()> {
         if table.is_bundled() {
-            return self.with_sled(|| Bundles(self.tree(table)).apply(changes));
+            let written = self.with_sled(|| Bundles(self.tree(table)).apply(changes));
+            self.cache(table).invalidate();
+            return written;
         }
         let tree = self.tree(table);
         self.with_sled(|| {
@@ -373,6 +379,10 @@ impl Trees {
             true => Box::new(Bundles(tree).range(from, to)?),
             false => Box::new(tree.range::<&[u8], _>((from, to))),
         })
+    }
+
+    fn cache(&self, table: Table) -> &BundleCache {
+        &self.caches[usize::from(table.number())]
     }
 
     fn tree(&self, table: Table) -> &sled::Tree {
