@@ -9,7 +9,8 @@ use tonic::body::Body;
 use tonic::codec::Codec;
 use tonic::codegen::http::{Request as HttpRequest, Response as HttpResponse};
 use tonic::codegen::{Body as HttpBody, StdError};
-use tonic::server::{Grpc, ServerStreamingService, UnaryService};
+use tonic::metadata::MetadataMap;
+use tonic::server::{Grpc, ServerStreamingService};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
@@ -17,6 +18,7 @@ use super::queues::counts;
 use super::raw_codec::{CallFn, CallFuture, CallHandler, RawCodec, Reply, ReplyStream};
 use super::routes::{Calls, answer};
 use super::tasks::work;
+use super::unary_framing;
 use crate::proto::v1alpha1::{WorkRequest, WorkResponse};
 
 /// The path prefix of the task service's methods.
@@ -80,8 +82,7 @@ impl GrpcRouter {
         request: HttpRequest<B>,
     ) -> BoxFuture<'static, Result<HttpResponse<Body>, Infallible>>
     where
-        B: HttpBody + Send + 'static,
-        B::Error: Into<StdError> + Send,
+        B: HttpBody<Data = Bytes, Error = StdError> + Send + Unpin + 'static,
     {
         let calls = self.calls.clone();
         let max_message = match path.starts_with(TASK_PATH_PREFIX) {
@@ -104,30 +105,32 @@ impl GrpcRouter {
         let agent = request.headers().get("user-agent");
         let agent = agent.and_then(|agent| agent.to_str().ok());
         let is_unlimited = agent.is_some_and(|agent| agent.starts_with("corndogs"));
-        Box::pin(async move {
-            let mut grpc = Grpc::new(RawCodec { is_unlimited })
-                .max_decoding_message_size(max_message)
-                .max_encoding_message_size(usize::MAX);
-            Ok(match answer {
-                CallHandler::One(call) => grpc.unary(UnaryCall(calls, call), request).await,
-                CallHandler::Stream(call) => {
-                    grpc.server_streaming(ServerStreamingCall(calls, call), request)
-                        .await
-                }
-            })
-        })
-    }
-}
-
-/// A call that returns one message.
-struct UnaryCall(Arc<Calls>, CallFn<Calls, Reply>);
-
-impl UnaryService<Bytes> for UnaryCall {
-    type Response = Reply;
-    type Future = CallFuture<Reply>;
-
-    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
-        self.1(self.0.clone(), request)
+        let codec = RawCodec { is_unlimited };
+        match answer {
+            CallHandler::One(call) => {
+                let (head, body) = request.into_parts();
+                let (metadata, extensions) =
+                    (MetadataMap::from_headers(head.headers), head.extensions);
+                Box::pin(async move {
+                    let answered = match unary_framing::read_message(body, max_message).await {
+                        Ok(message) => {
+                            call(calls, Request::from_parts(metadata, extensions, message)).await
+                        }
+                        Err(status) => Err(status),
+                    };
+                    let respond = |response| unary_framing::respond(response, codec);
+                    Ok(answered.map_or_else(Status::into_http, respond))
+                })
+            }
+            CallHandler::Stream(call) => Box::pin(async move {
+                let mut grpc = Grpc::new(codec)
+                    .max_decoding_message_size(max_message)
+                    .max_encoding_message_size(usize::MAX);
+                Ok(grpc
+                    .server_streaming(ServerStreamingCall(calls, call), request)
+                    .await)
+            }),
+        }
     }
 }
 

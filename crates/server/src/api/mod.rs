@@ -12,6 +12,7 @@ mod records;
 pub(crate) mod request;
 pub(crate) mod routes;
 mod tasks;
+mod unary_framing;
 pub mod wire;
 mod workflows;
 

@@ -44,6 +44,9 @@ pub trait WriteMessage {
 
     /// The encoded message.
     fn to_bytes(&self) -> Bytes;
+
+    /// The encoded message with gRPC's prefix.
+    fn to_frame(&self) -> Result<Bytes, Status>;
 }
 
 impl<M: Message + 'static> WriteMessage for M {
@@ -58,6 +61,16 @@ impl<M: Message + 'static> WriteMessage for M {
 
     fn to_bytes(&self) -> Bytes {
         self.encode_to_vec().into()
+    }
+
+    fn to_frame(&self) -> Result<Bytes, Status> {
+        let length = u32::try_from(self.encoded_len())
+            .map_err(|_| Status::resource_exhausted("the response exceeds 4 GiB"))?;
+        let mut frame = Vec::with_capacity(1 + size_of::<u32>() + length as usize);
+        frame.push(0);
+        frame.extend(length.to_be_bytes());
+        self.encode_raw(&mut frame);
+        Ok(frame.into())
     }
 }
 
@@ -87,10 +100,19 @@ pub fn box_reply_stream<M: Message + 'static>(
 }
 
 /// Passes requests through undecoded, and encodes responses of any type.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct RawCodec {
     /// Whether the client is known to accept responses of any size.
     pub is_unlimited: bool,
+}
+
+impl RawCodec {
+    /// Shrinks a response if the client may not accept its size.
+    pub fn fit(self, reply: &mut Reply) {
+        if !self.is_unlimited {
+            reply.fit();
+        }
+    }
 }
 
 impl Codec for RawCodec {
@@ -113,9 +135,7 @@ impl Encoder for RawCodec {
     type Error = Status;
 
     fn encode(&mut self, mut reply: Reply, buf: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        if !self.is_unlimited {
-            reply.fit();
-        }
+        self.fit(&mut reply);
         reply.write(buf)
     }
 }
