@@ -70,6 +70,8 @@ const HIDDEN_FIELDS: &[&str] = &[
     "GetNextTaskResponse.capabilities",
     "GetNextTasksResponse.capabilities",
     "CompleteTaskRequest.handler",
+    "claim_next",
+    "claimed_task",
     "Task.reports_handler",
     "Task.is_reserved",
     "Task.requested_retries",
@@ -148,6 +150,9 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
         .btree_map(".")
         // A test's fake server then needs no change for a new call.
         .generate_default_stubs(true)
+        // Boxed, because streams and batches hold many of these messages, and never use these fields.
+        .boxed("claim_next")
+        .boxed("claimed_task")
         // The JSON that the command line prints and reads; the gRPC encoding doesn't depend on it.
         .message_attribute(".corndogs.v1alpha1", DERIVE_SERIALIZE)
         .enum_attribute(".corndogs.v1alpha1.WorkAct.act", DERIVE_SERIALIZE)

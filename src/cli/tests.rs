@@ -27,7 +27,10 @@ fn responses_in_json_have_every_field() {
             task: task(),
             capabilities: vec!["release".into()],
         }),
-        json(&UpdateTaskResponse { task: task() }),
+        json(&UpdateTaskResponse {
+            task: task(),
+            ..Default::default()
+        }),
         json(&CancelTaskResponse { task: task() }),
         json(&ExtendTaskResponse { task: task() }),
     ] {

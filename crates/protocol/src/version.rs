@@ -153,6 +153,7 @@ gates! {
     9 TIME_LIMITS "The leader fails the attempts that exceed their queue's time limit."
     9 SCHEDULE_CHANGES "A schedule with new times neither loses nor repeats a tick, and a replacement can keep its pause."
     9 TASK_LOGS "Task logs are records in namespaces of their own, which don't count towards the size limit of the others."
+    9 CLAIM_NEXT "A claim can depend on the outcome of the completion or update before it."
 }
 
 /// Enables the test version in debug builds.

@@ -316,8 +316,8 @@ async fn ask(mut api: Api, act: Act, task: &Task) -> Result<Option<Task>, tonic:
                 auto_target_state: task.auto_target_state.clone(),
                 timeout: LEASE_S,
                 payload: attempt.to_string().into(),
-                priority: 0,
                 attempt,
+                ..UpdateTaskRequest::default()
             };
             api.update(request).await
         }

@@ -22,6 +22,7 @@ const CAPABILITIES: [&str; 14] = [
     "step_order",
     "abandoned_handlers",
     "strict_cancel",
+    "claim_next",
     "ordered_queues",
 ];
 

@@ -175,12 +175,12 @@ def test_claim_sees_the_next_task_and_the_new_state(api: Api) -> None:
 
 
 @both_calls
-def test_claim_takes_the_freed_concurrency_slot_and_no_other(api: Api, method: str) -> None:
-    first, second = api.running(), api.running()
+def test_concurrency_limit_leaves_the_freed_slot_to_a_separate_claim(api: Api, method: str) -> None:
+    task = api.running()
     api.call("SetQueue", queue=api.queue, max_in_flight=1)
     waiting = api.submit()
-    assert not api.finish(method, first).HasField("claimed_task")
-    assert api.finish(method, second).claimed_task.uuid == waiting
+    assert not api.finish(method, task).HasField("claimed_task")
+    assert api.call("GetNextTask", **api.claim()).task.uuid == waiting
 
 
 @pytest.mark.parametrize("setting", [{"paused": True}, {"rate_limit": {"amount": 1, "per": 3600}}], ids=["pause", "rate"])
@@ -220,6 +220,17 @@ def test_waiting_claim_goes_first_but_a_retry_still_gets_its_task(api: Api, shar
         second = api.finish("CompleteTask", first.claimed_task, next_task=api.new_task())
         assert not second.HasField("claimed_task")
         assert received().uuid == second.next_task.uuid
+
+
+def test_busy_worker_does_not_keep_a_concurrency_slot_from_another_stage(api: Api, shared: Server) -> None:
+    api.call("SetQueue", queue=api.queue, max_in_flight=1)
+    task, paid = api.running(), api.submit(current_state="paid", priority=9)
+    api.call("SubmitTasks", tasks=[api.new_task()] * 10)
+    with waiting_claim(api, shared, current_state="paid", override_current_state="packing") as received:
+        while task.uuid:
+            task = api.finish("CompleteTask", task).claimed_task
+        assert received().uuid == paid
+    assert "new" in api.counts(), "the waiting claim was served only after the other stage's whole backlog"
 
 
 @both_calls

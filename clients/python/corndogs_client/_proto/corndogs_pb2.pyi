@@ -297,7 +297,7 @@ class GetNextTaskResponse(_message.Message):
     def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., capabilities: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class UpdateTaskRequest(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "timeout", "new_state", "payload", "priority", "attempt")
+    __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "timeout", "new_state", "payload", "priority", "attempt", "claim_next")
     UUID_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CURRENT_STATE_FIELD_NUMBER: _ClassVar[int]
@@ -307,6 +307,7 @@ class UpdateTaskRequest(_message.Message):
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    CLAIM_NEXT_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -316,16 +317,19 @@ class UpdateTaskRequest(_message.Message):
     payload: bytes
     priority: int
     attempt: int
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., timeout: _Optional[int] = ..., new_state: _Optional[str] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ...) -> None: ...
+    claim_next: GetNextTaskRequest
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., timeout: _Optional[int] = ..., new_state: _Optional[str] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ..., claim_next: _Optional[_Union[GetNextTaskRequest, _Mapping]] = ...) -> None: ...
 
 class UpdateTaskResponse(_message.Message):
-    __slots__ = ("task",)
+    __slots__ = ("task", "claimed_task")
     TASK_FIELD_NUMBER: _ClassVar[int]
+    CLAIMED_TASK_FIELD_NUMBER: _ClassVar[int]
     task: Task
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ...) -> None: ...
+    claimed_task: Task
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., claimed_task: _Optional[_Union[Task, _Mapping]] = ...) -> None: ...
 
 class CompleteTaskRequest(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "next_task", "attempt", "result", "result_missing", "further_tasks", "used", "read_signals", "handler")
+    __slots__ = ("uuid", "queue", "current_state", "next_task", "attempt", "result", "result_missing", "further_tasks", "used", "read_signals", "handler", "claim_next")
     class UsedEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -344,6 +348,7 @@ class CompleteTaskRequest(_message.Message):
     USED_FIELD_NUMBER: _ClassVar[int]
     READ_SIGNALS_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
+    CLAIM_NEXT_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -355,23 +360,26 @@ class CompleteTaskRequest(_message.Message):
     used: _containers.ScalarMap[str, int]
     read_signals: _steps_pb2.ReadSignals
     handler: HandlerReport
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., next_task: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., attempt: _Optional[int] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., further_tasks: _Optional[_Iterable[_Union[SubmitTaskRequest, _Mapping]]] = ..., used: _Optional[_Mapping[str, int]] = ..., read_signals: _Optional[_Union[_steps_pb2.ReadSignals, _Mapping]] = ..., handler: _Optional[_Union[HandlerReport, _Mapping]] = ...) -> None: ...
+    claim_next: GetNextTaskRequest
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., next_task: _Optional[_Union[SubmitTaskRequest, _Mapping]] = ..., attempt: _Optional[int] = ..., result: _Optional[bytes] = ..., result_missing: _Optional[str] = ..., further_tasks: _Optional[_Iterable[_Union[SubmitTaskRequest, _Mapping]]] = ..., used: _Optional[_Mapping[str, int]] = ..., read_signals: _Optional[_Union[_steps_pb2.ReadSignals, _Mapping]] = ..., handler: _Optional[_Union[HandlerReport, _Mapping]] = ..., claim_next: _Optional[_Union[GetNextTaskRequest, _Mapping]] = ...) -> None: ...
 
 class CompleteTaskResponse(_message.Message):
-    __slots__ = ("task", "next_task", "code", "message", "warnings", "reason")
+    __slots__ = ("task", "next_task", "code", "message", "warnings", "reason", "claimed_task")
     TASK_FIELD_NUMBER: _ClassVar[int]
     NEXT_TASK_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    CLAIMED_TASK_FIELD_NUMBER: _ClassVar[int]
     task: Task
     next_task: Task
     code: int
     message: str
     warnings: _containers.RepeatedScalarFieldContainer[str]
     reason: str
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., next_task: _Optional[_Union[Task, _Mapping]] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ...) -> None: ...
+    claimed_task: Task
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., next_task: _Optional[_Union[Task, _Mapping]] = ..., code: _Optional[int] = ..., message: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., claimed_task: _Optional[_Union[Task, _Mapping]] = ...) -> None: ...
 
 class CancelTaskRequest(_message.Message):
     __slots__ = ("uuid", "queue", "current_state", "attempt", "force")

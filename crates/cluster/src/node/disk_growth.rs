@@ -60,7 +60,7 @@ impl Node {
             {
                 return Err(NodeError::DiskFull(why));
             }
-            is_delayed = self.admission.delays_claims.load(Ordering::Relaxed)
+            is_delayed = self.delays_claims()
                 && kinds().any(|kind| matches!(kind, Kind::Claim(_) | Kind::ClaimTasks(_)))
                 || kinds().any(has_long_error);
         }
@@ -68,6 +68,11 @@ impl Node {
             true => Err(NodeError::AwaitsSpace(DELAYED_MESSAGE.to_owned())),
             false => Ok(()),
         }
+    }
+
+    /// Whether claims must wait until space is reclaimed.
+    pub(super) fn delays_claims(&self) -> bool {
+        !self.health.accepts_all_writes() && self.admission.delays_claims.load(Ordering::Relaxed)
     }
 
     /// The error for a command that must wait until tasks have finished, on a node that accepts other writes.

@@ -58,7 +58,7 @@ use crate::store::lease_events::LeaseFeed;
 use crate::store::rows::{Name, Task};
 use crate::store::{DiskSpace, Store, StoreError, View};
 pub use backups::LastBackup;
-pub use claim::ClaimCall;
+pub use claim::{ClaimCall, NextClaim};
 pub use clock_skew::describe_skew;
 pub use disk_space::{can_finish_tasks, is_disk_almost_full, reserve_bytes};
 use disk_stall::DiskMonitor;
@@ -144,6 +144,16 @@ pub struct Envelope {
     pub audit: Option<Box<durable::AuditRecord>>,
 }
 
+impl Envelope {
+    fn wrap(self, kind: Kind) -> durable::Command {
+        durable::Command {
+            kind: Some(kind),
+            key: self.key,
+            audit_record: self.audit,
+        }
+    }
+}
+
 impl From<Option<durable::RequestKey>> for Envelope {
     fn from(key: Option<durable::RequestKey>) -> Self {
         Self { key, audit: None }
@@ -185,14 +195,9 @@ impl Node {
     pub fn execute_with_envelope(
         &self,
         kind: Kind,
-        Envelope { key, audit }: Envelope,
+        envelope: Envelope,
     ) -> impl Future<Output = Result<Outcome, NodeError>> + use<> {
-        let kind = Some(kind);
-        let command = durable::Command {
-            kind,
-            key,
-            audit_record: audit,
-        };
+        let command = envelope.wrap(kind);
         self.store_progress_before(&command);
         match self.check_writes(std::slice::from_ref(&command)) {
             Ok(()) => Either::Left(self.proposer.propose(&command)),

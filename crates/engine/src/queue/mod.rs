@@ -88,7 +88,12 @@ pub fn apply_each(
     cascade::resume(store)?;
     for (number, command) in commands.enumerate() {
         store.begin_command(number);
-        outcomes.push(apply_command(store, now, command?)?);
+        let command = command?;
+        let outcome = match tasks::claim_next::is_skipped(&command, outcomes.last()) {
+            true => Outcome::Task(None),
+            false => apply_command(store, now, command)?,
+        };
+        outcomes.push(outcome);
     }
     store.end_entry(position)?;
     Ok(outcomes)
@@ -171,6 +176,9 @@ fn count_submitted(kind: Option<&Kind>) -> usize {
 /// Applies a command, ignoring its idempotency key.
 fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Outcome, StoreError> {
     if let Some(Kind::Claim(claim)) = &kind {
+        if claim.only_replays {
+            return Ok(Outcome::Task(None));
+        }
         tasks::claim::set_aside(store, now, claim)?;
     }
     let view = &*store;

@@ -149,6 +149,17 @@ pub fn backlog(
     })
 }
 
+/// Whether a concurrency limit covers any of a claim's queues, so that other claims may be waiting for a task to end.
+pub fn has_concurrency_limit(view: &(impl View + ?Sized), claim: &Claim) -> bool {
+    let controls = view.controls();
+    claim::requested_queues(claim).any(|queue| {
+        let settings = controls.get(queue).map(|control| &control.settings);
+        let mut limits = controls.limits().for_queue(queue);
+        settings.is_some_and(|it| it.max_in_flight > 0 || it.max_in_flight_per_group > 0)
+            || limits.any(|limit| limit.kept.per_s == 0)
+    })
+}
+
 /// The size in a response of the largest task that is first in one of a claim's queues; 0 if they are empty.
 ///
 /// # Errors

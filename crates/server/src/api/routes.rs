@@ -28,6 +28,7 @@ use super::tasks::{
 };
 use super::workflows::{cancel_run, get_run, list_runs, parts};
 use crate::access::{AccessDenied, RoleScope};
+use crate::background::pin_in_place;
 use crate::proto::cluster::*;
 use crate::proto::v1alpha1::*;
 use crate::queue::rules::notices;
@@ -96,7 +97,7 @@ macro_rules! calls {
         }))
     };
     (@answer $kind:ident $name:ident $function:path) => {
-        CallHandler::One(|calls, request| Box::pin(async move {
+        CallHandler::One(|calls, request| pin_in_place(|| async move {
             let backend = &*calls.backend;
             let work = |request, more| $function(backend, request, more);
             Ok(box_reply(calls.$name.$kind(decode_request(request)?, work).await?))
@@ -132,11 +133,15 @@ calls! {
                 Some(next) => next.check(needs),
                 None => needs.require_on_queue(WORK, ""),
             };
-        UpdateTask: run_write(lifecycle::update),
-            UpdateTaskRequest: |r, needs| needs.require_on_task(WORK, &r.uuid, &r.queue, r.attempt);
+        UpdateTask: delegate(lifecycle::update),
+            UpdateTaskRequest: |r, needs| {
+                needs.require_on_task(WORK, &r.uuid, &r.queue, r.attempt)?;
+                r.claim_next.iter().try_for_each(|claim| claim.check(needs))
+            };
         CompleteTask: delegate(completions::complete),
             CompleteTaskRequest: |r, needs| {
                 needs.require_on_task(WORK, &r.uuid, &r.queue, r.attempt)?;
+                r.claim_next.iter().try_for_each(|claim| claim.check(needs))?;
                 let mut submits = r.further_tasks.iter().chain(&r.next_task);
                 submits.try_for_each(|submit| submit.check(needs))
             };

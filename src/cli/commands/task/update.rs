@@ -129,7 +129,10 @@ async fn render_update(
     named: &TaskRef,
 ) -> Result<CommandOutput, CommandError> {
     let is_done = task.is_some();
-    let response = UpdateTaskResponse { task };
+    let response = UpdateTaskResponse {
+        task,
+        ..Default::default()
+    };
     let answer = client.render(&response, |r| format_optional_task(r.task.as_ref()))?;
     Ok(explain_if_unchanged(client, answer, is_done, named).await)
 }

@@ -185,7 +185,10 @@ impl CorndogsService for FakeServer {
             task.attempt = request.attempt;
             task.worker = request.current_state;
         }
-        Ok(Response::new(UpdateTaskResponse { task }))
+        Ok(Response::new(UpdateTaskResponse {
+            task,
+            ..Default::default()
+        }))
     }
 
     async fn complete_task(

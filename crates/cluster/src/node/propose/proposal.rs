@@ -33,7 +33,7 @@ pub struct Proposal {
     pub deadline: Duration,
     pub in_flight: BytesInFlight,
     pub answer: OutcomeSender,
-    /// Set for a unary claim, which is the only command of its proposal.
+    /// Set for a unary claim, which is the last command of its proposal.
     pub watch: Option<Arc<ClaimWatch>>,
 }
 
@@ -64,18 +64,22 @@ impl Proposal {
 
     /// Takes the commands' outcomes, and sends them to the caller.
     pub fn respond(self, outcomes: &mut impl Iterator<Item = Outcome>) {
-        let mut outcomes = outcomes.inspect(|outcome| {
-            self.watch.iter().for_each(|watch| watch.record(outcome));
-        });
+        let show = |last: Option<&Outcome>| {
+            if let (Some(watch), Some(outcome)) = (&self.watch, last) {
+                watch.record(outcome);
+            }
+        };
         // The caller may have stopped waiting. The outcomes remain in effect regardless.
         match self.answer {
             OutcomeSender::One(answer) => {
                 if let Some(outcome) = outcomes.next() {
+                    show(Some(&outcome));
                     drop(answer.send(Ok(outcome)));
                 }
             }
             OutcomeSender::Several(answer) => {
-                let outcomes = outcomes.take(self.count as usize).collect();
+                let outcomes: Vec<_> = outcomes.take(self.count as usize).collect();
+                show(outcomes.last());
                 drop(answer.send(Ok(outcomes)));
             }
         }
@@ -94,8 +98,8 @@ impl Proposal {
 pub fn late_callback(proposals: &[Proposal]) -> Option<LateCallback> {
     let (mut watches, mut position) = (Vec::new(), 0);
     for proposal in proposals {
-        watches.extend(proposal.watch.clone().map(|watch| (position, watch)));
         position += proposal.count as usize;
+        watches.extend(proposal.watch.clone().map(|watch| (position - 1, watch)));
     }
     if watches.is_empty() {
         return None;

@@ -93,9 +93,18 @@ impl Proposer {
         &self,
         commands: &[durable::Command],
     ) -> impl Future<Output = Result<Vec<Outcome>, NodeError>> + use<> {
+        self.propose_all_watched(commands, None)
+    }
+
+    /// Like [`Proposer::propose_all`], and shows the outcome of the last command, a claim, to `watch`.
+    pub fn propose_all_watched(
+        &self,
+        commands: &[durable::Command],
+        watch: Option<Arc<ClaimWatch>>,
+    ) -> impl Future<Output = Result<Vec<Outcome>, NodeError>> + use<> {
         let (answer, outcomes) = oneshot::channel();
         let encoded = Commands::encode_all(commands);
-        let admitted = self.admit(encoded, commands, OutcomeSender::Several(answer), None);
+        let admitted = self.admit(encoded, commands, OutcomeSender::Several(answer), watch);
         async {
             admitted?;
             outcomes.await.unwrap_or_else(|_| Err(stopped_error()))

@@ -4,6 +4,7 @@ pub(super) mod bulk;
 mod bulk_requeue;
 pub(super) mod cancel;
 pub(crate) mod claim;
+pub(super) mod claim_next;
 pub(super) mod claim_tasks;
 pub(super) mod complete;
 pub(super) mod complete_tasks;

@@ -34,6 +34,11 @@ pub fn fit(response: &mut dyn Any) {
         results.flat_map(|result| &mut result.task).for_each(omit);
     });
     shrink::<RunScheduleResponse>(response, |it, omit| it.task.iter_mut().for_each(omit));
+    shrink::<UpdateTaskResponse>(response, |it, omit| {
+        if it.claimed_task.is_some() {
+            it.task.iter_mut().for_each(omit);
+        }
+    });
     shrink::<CompleteTaskResponse>(response, omit_from_completion);
     shrink::<CompleteTasksResponse>(response, |it, omit| {
         for result in &mut it.results {

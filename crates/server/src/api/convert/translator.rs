@@ -114,6 +114,8 @@ impl Translator {
             worker_id: 0,
             reporting_slots: 0,
             confirms_late_tasks: false,
+            needs_previous: false,
+            only_replays: false,
             reports_lost_attempts,
             strict_order,
         })
@@ -124,6 +126,7 @@ impl Translator {
     /// # Errors
     /// If a field is invalid.
     pub fn update(&self, request: api::UpdateTaskRequest) -> CheckResult<durable::Update> {
+        reject_claim_next(request.claim_next.as_deref())?;
         let target = self.apply_legacy_matching(target!(request)?);
         validate::name("new_state", &request.new_state)?;
         validate::payload("payload", &request.payload, self.max_payload_bytes)?;
@@ -155,6 +158,7 @@ impl Translator {
         request: api::CompleteTaskRequest,
         new_uuid: impl Fn() -> Uuid,
     ) -> CheckResult<durable::Complete> {
+        reject_claim_next(request.claim_next.as_deref())?;
         let target = with_report(
             self.apply_legacy_matching(target!(request)?),
             request.handler,
@@ -222,6 +226,17 @@ impl Translator {
             },
             false => target,
         }
+    }
+}
+
+/// The calls that support this field remove it before the request is translated.
+fn reject_claim_next(claim: Option<&api::GetNextTaskRequest>) -> CheckResult<()> {
+    match claim {
+        Some(_) => validate::invalid(
+            "claim_next",
+            "is supported only by CompleteTask and UpdateTask",
+        ),
+        None => Ok(()),
     }
 }
 

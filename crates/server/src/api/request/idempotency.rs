@@ -13,7 +13,8 @@ use crate::api::convert::validate::{CheckResult, invalid};
 use crate::proto::durable::RequestKey;
 use crate::proto::v1alpha1::{
     CompleteTaskRequest, CompleteTasksRequest, FailTaskRequest, FinishAttemptRequest,
-    SendMessageRequest, SubmitTaskRequest, SubmitTasksRequest, SuspendTaskRequest,
+    GetNextTaskRequest, SendMessageRequest, SubmitTaskRequest, SubmitTasksRequest,
+    SuspendTaskRequest,
 };
 use corndogs_engine::traces::context;
 
@@ -57,6 +58,16 @@ pub fn scope_to_caller(key: RequestKey, caller: &Caller) -> RequestKey {
     RequestKey {
         caller: caller.name().unwrap_or_default().to_owned(),
         ..key
+    }
+}
+
+/// The key of the claim that accompanies a call with this key. No client can send it, since it contains a tab.
+pub fn key_of_next_claim(key: &RequestKey, claim: &GetNextTaskRequest) -> RequestKey {
+    RequestKey {
+        key: format!("{}\tclaim", key.key),
+        request_digest: digest("GetNextTask", claim),
+        caller: key.caller.clone(),
+        ..*key
     }
 }
 

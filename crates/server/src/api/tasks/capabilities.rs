@@ -8,7 +8,7 @@ use crate::version::{self, Gate};
 /// The space that a claim's response reserves for the list.
 pub const MAX_CAPABILITY_BYTES: u64 = 256;
 
-const GATED: [(&str, Gate); 12] = [
+const GATED: [(&str, Gate); 13] = [
     ("further_tasks", version::FURTHER_TASKS),
     ("steps", version::STEPS),
     ("release", version::RELEASES),
@@ -21,6 +21,7 @@ const GATED: [(&str, Gate); 12] = [
     ("step_order", version::STEP_ORDER),
     ("abandoned_handlers", version::KEYLESS_HOLDS),
     ("strict_cancel", version::STRICT_CANCEL),
+    ("claim_next", version::CLAIM_NEXT),
 ];
 
 /// The facts that determine a worker's capabilities.

@@ -7,6 +7,7 @@ use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
 
 use super::batch::{self, RejectedCompletions};
+use super::claim_next::ClaimNext;
 use crate::api::convert::key_warnings::KeyedSubmits;
 use crate::api::convert::limit_warnings::{batch_warnings, limit_warnings};
 use crate::api::convert::responses;
@@ -28,10 +29,13 @@ pub async fn complete(
     request: Request<CompleteTaskRequest>,
     call: &CallRunner,
 ) -> Result<Response<CompleteTaskResponse>, Status> {
-    let (metadata, extensions, request) = request.into_parts();
+    let (metadata, extensions, mut request) = request.into_parts();
     let origin = CallOrigin::new(metadata, &extensions);
+    let next = ClaimNext::new(backend, &origin);
     let work = pin!(async {
         let pass = call.authorize(&origin, &request).await?;
+        // The key's digest must not cover the claim, because a retry may go to an earlier server, which drops it.
+        let claim = request.claim_next.take();
         let terms = call.command_context(&origin, &pass, &request)?;
         let terms = attribute_to_caller(backend, terms, &origin, &pass, request.attempt > 0);
         let complete = backend
@@ -39,7 +43,7 @@ pub async fn complete(
             .complete(request, backend.uuid_generator())?;
         let complete = Kind::Complete(complete);
         let keyed = KeyedSubmits::of(&complete);
-        let outcome = backend.execute(complete, terms).await?;
+        let (outcome, claimed) = next.execute((complete, terms), &pass, claim).await?;
         let mut warnings = limit_warnings(&backend.node, &outcome, &[]);
         warnings.extend(keyed.warnings(&backend.node, &outcome));
         let (task, next_task) = match outcome {
@@ -53,11 +57,15 @@ pub async fn complete(
         Ok(CompleteTaskResponse {
             task: responses::optional_task(task.as_ref())?,
             next_task: responses::optional_task(next_task.as_ref())?,
+            claimed_task: claimed.map(Box::new),
             warnings,
             ..Default::default()
         })
     });
-    call.run(&origin.metadata, &WaitTime::default(), work).await
+    let response = call
+        .run(&origin.metadata, &WaitTime::default(), work)
+        .await?;
+    Ok(next.deliver(response))
 }
 
 pub async fn complete_batch(

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
 use super::capabilities::{Capabilities, queues_of};
+use super::claim_next::ClaimNext;
 use super::{batch, cancel_notices, worker_identity};
 use crate::api::convert::limit_warnings::limit_warnings;
 use crate::api::convert::responses::{self, saturating_i64};
@@ -22,7 +23,7 @@ use crate::api::request::idempotency::IdempotentRequest;
 use crate::api::request::origin::CallOrigin;
 use crate::api::wire::deadline::max_wait;
 use crate::api::wire::status::{to_status, unexpected_outcome};
-use crate::node::{ClaimCall, DeliveryPermit};
+use crate::node::{ClaimCall, DeliveryPermit, WaitTime};
 use crate::proto::durable::{Claim, ClaimTasks, command::Kind};
 use crate::proto::v1alpha1::*;
 use crate::queue::Outcome;
@@ -150,7 +151,7 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
     Ok(response)
 }
 
-fn track_delivery(
+pub(super) fn track_delivery(
     backend: &Backend,
     outcome: &Outcome,
     reserved: Option<DeliveryPermit>,
@@ -192,14 +193,27 @@ fn claim_in(command: &mut Kind) -> Option<&mut Claim> {
 
 pub async fn update(
     backend: &Backend,
-    request: UpdateTaskRequest,
-    terms: CommandContext,
-) -> Result<UpdateTaskResponse, Status> {
-    let update = backend.translator.update(request)?;
-    let task = backend
-        .execute_for_task(Kind::Update(update), terms)
+    request: Request<UpdateTaskRequest>,
+    call: &CallRunner,
+) -> Result<Response<UpdateTaskResponse>, Status> {
+    let (metadata, extensions, mut request) = request.into_parts();
+    let origin = CallOrigin::new(metadata, &extensions);
+    let next = ClaimNext::new(backend, &origin);
+    let work = pin!(async {
+        let pass = call.authorize(&origin, &request).await?;
+        let claim = request.claim_next.take();
+        let terms = call.command_context(&origin, &pass, &request)?;
+        let update = Kind::Update(backend.translator.update(request)?);
+        let (outcome, claimed) = next.execute((update, terms), &pass, claim).await?;
+        Ok(UpdateTaskResponse {
+            task: task_from_outcome(outcome)?,
+            claimed_task: claimed.map(Box::new),
+        })
+    });
+    let response = call
+        .run(&origin.metadata, &WaitTime::default(), work)
         .await?;
-    Ok(UpdateTaskResponse { task })
+    Ok(next.deliver(response))
 }
 
 pub async fn extend(

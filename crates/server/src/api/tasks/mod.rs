@@ -6,6 +6,7 @@ pub(super) mod bulk;
 mod cancel_notices;
 mod capabilities;
 pub(super) mod celery;
+mod claim_next;
 pub(super) mod completions;
 pub(super) mod finish_attempt;
 pub(super) mod id_lookup;
