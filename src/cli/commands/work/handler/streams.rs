@@ -21,7 +21,11 @@ const READER_PATIENCE: Duration = Duration::from_secs(5);
 const READER_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A request to log the bytes that are in stdout's pipe. It is dropped once they are logged.
-type DrainRequest = oneshot::Sender<()>;
+pub struct DrainRequest {
+    _done: oneshot::Sender<()>,
+    /// Whether stderr has ended, so that an incomplete line is logged too.
+    is_last: bool,
+}
 
 /// Two pipes have no common order, and a busy stdout is read late. So that an error follows the output that preceded it,
 /// stderr is logged only after the bytes that are already in stdout's pipe.
@@ -45,10 +49,10 @@ impl Order {
     }
 
     /// Returns immediately if stdout is closed or isn't logged.
-    async fn wait_for_stdout(&self) {
+    async fn wait_for_stdout(&self, is_last: bool) {
         if let Self::Stderr(requests) = self {
-            let (request, drained) = oneshot::channel();
-            _ = requests.send(request);
+            let (_done, drained) = oneshot::channel();
+            _ = requests.send(DrainRequest { _done, is_last });
             _ = drained.await;
         }
     }
@@ -71,9 +75,14 @@ pub async fn forward(
     mut inspect: impl FnMut(&[u8]),
 ) {
     let (mut piece, mut lines) = (Vec::with_capacity(READ_BYTES), Lines::default());
-    let (mut request, mut unread) = (None, 0);
+    let (mut request, mut unread) = (None::<DrainRequest>, 0);
     loop {
-        request.take_if(|_| unread == 0);
+        if let Some(request) = request.take_if(|_| unread == 0)
+            && request.is_last
+        {
+            log.iter()
+                .for_each(|log| lines.flush(&mut log.lock().pages));
+        }
         let delay = lines
             .flush_at
             .map(|at| at.saturating_sub(clock::monotonic()));
@@ -98,7 +107,7 @@ pub async fn forward(
         _ = output.write(&piece);
         inspect(&piece);
         if let Some(log) = &log {
-            order.wait_for_stdout().await;
+            order.wait_for_stdout(false).await;
             let now = (clock::wall_ns(), clock::monotonic());
             lines.push(&piece, now, &mut log.lock().pages);
         }
@@ -109,7 +118,7 @@ pub async fn forward(
     }
     if let Some(log) = log {
         // The worker's note about a failure follows the end of stderr.
-        order.wait_for_stdout().await;
+        order.wait_for_stdout(true).await;
         lines.finish(&mut log.lock().pages);
     }
 }
