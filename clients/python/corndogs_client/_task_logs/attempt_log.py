@@ -52,7 +52,8 @@ class AttemptLog:
 
     def write(self, source: Source, text: str) -> None:
         if isinstance(source, str):
-            self.end_lines()
+            if self.open_lines:
+                self.end_lines()
             for line in f"{_timestamp()} {source} {text}".removesuffix("\n").split("\n"):
                 self._append(line)
             return
@@ -99,8 +100,12 @@ class AttemptLog:
 
 
 def _timestamp() -> str:
-    seconds, milliseconds = divmod(time.time_ns() // 1_000_000, 1000)
-    return f"{_format_seconds(seconds)}.{milliseconds:03}Z"
+    return _format_milliseconds(time.time_ns() // 1_000_000)
+
+
+@functools.lru_cache(1)
+def _format_milliseconds(milliseconds: int) -> str:
+    return f"{_format_seconds(milliseconds // 1000)}.{milliseconds % 1000:03}Z"
 
 
 @functools.lru_cache(1)

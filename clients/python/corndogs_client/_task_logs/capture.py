@@ -8,7 +8,7 @@ import functools
 import logging
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any
@@ -98,26 +98,37 @@ def _call_handlers(call_handlers: Original, logger: logging.Logger, record: logg
     tokens = current.set(None), _filtered.set(filtered)
     try:
         call_handlers(logger, record)
-        results = [filtered.get(handler, record.levelno >= handler.level) for handler in _handlers(logger)]
-        # A logger with only a NullHandler has been silenced on purpose.
-        is_last_resort = not logger.hasHandlers() and record.levelno >= logging.WARNING
-        if any(results) or is_last_resort:
-            # Since Python 3.12, a filter may return a redacted copy.
-            copies = (each for each in results if isinstance(each, logging.LogRecord) and each is not record)
-            copy(sink, str(record.levelname), _format(next(copies, record)))
+        if (accepted := _accepted(logger, record, filtered)) is not None:
+            copy(sink, str(record.levelname), _format(accepted))
     finally:
         current.reset(tokens[0])
         _filtered.reset(tokens[1])
 
 
-def _handlers(logger: logging.Logger | None) -> Iterator[logging.Handler]:
+def _accepted(
+    start: logging.Logger, record: logging.LogRecord, filtered: dict[logging.Handler, Any]
+) -> logging.LogRecord | None:
+    """The record as the program's own handlers have accepted it, if any has."""
+    logger: logging.Logger | None = start
+    has_handlers, accepted = False, None
     while logger is not None:
-        yield from (handler for handler in logger.handlers if not isinstance(handler, logging.NullHandler))
+        for handler in logger.handlers:
+            has_handlers = True
+            result = filtered.get(handler, record.levelno >= handler.level)
+            # A logger with only a NullHandler has been silenced on purpose.
+            if result and not isinstance(handler, logging.NullHandler):
+                # Since Python 3.12, a filter may return a redacted copy.
+                if result is not record and isinstance(result, logging.LogRecord):
+                    return result
+                accepted = record
         logger = logger.parent if logger.propagate else None
+    is_last_resort = not has_handlers and record.levelno >= logging.WARNING
+    return record if is_last_resort else accepted
 
 
 def _format(record: logging.LogRecord) -> str:
     try:
-        return _FORMATTER.format(record)
+        has_trace = record.exc_info or record.exc_text or record.stack_info
+        return _FORMATTER.format(record) if has_trace else record.getMessage()
     except Exception as error:
         return f"cannot format the record from {record.pathname}:{record.lineno}: {type(error).__name__}"
