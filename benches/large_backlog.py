@@ -2,7 +2,7 @@
 
 python benches/large_backlog.py [NAME=]BINARY ... [--backlog N]
 
-The last binary generates the load for all. Peaks include filling and draining the backlog. Data goes to TMPDIR.
+The last binary generates the load for all. Peaks include filling the backlog. Data goes to TMPDIR.
 """
 
 import argparse
@@ -10,12 +10,15 @@ import contextlib
 import itertools
 import json
 import os
+import re
+import signal
 import statistics
 import subprocess
 import sys
 import tempfile
-from concurrent.futures import ThreadPoolExecutor, wait
+import time
 from pathlib import Path
+from urllib.request import urlopen
 
 from cloud.servers import free_ports, node_command, running, wait_until_succeeds
 
@@ -31,19 +34,30 @@ def disk_bytes(folder: Path) -> int:
     return total
 
 
+def live_tasks(http_port: int) -> int:
+    with urlopen(f"http://127.0.0.1:{http_port}/metrics") as response:
+        return sum(map(int, re.findall(r"^corndogs_live_tasks\S* (\d+)", response.read().decode(), re.M)))
+
+
 def measure(binary: str, generator: str, backlog: int, seconds: float, folder: Path) -> Result:
     port, http_port = free_ports(2)
     address = f"127.0.0.1:{port}"
     bench = [generator, "bench", "lifecycle", "-a", address, "--workers", "64", "--over", "stream", "-o", "json"]
     bench += ["--seconds", str(seconds), "--backlog", str(backlog)]
     node = node_command(binary, folder / "data", port, http_port)
-    with ThreadPoolExecutor() as pool, running(node, folder / "server.log") as pid:
+    with running(node, folder / "server.log") as pid:
         wait_until_succeeds(binary, "task", "submit", "-a", address, "-q", "warm-up")
-        output, disk = pool.submit(subprocess.check_output, bench), 0
-        while not output.done():
-            wait([output], timeout=1)
-            disk = max(disk, disk_bytes(folder / "data"))
-        phase = json.loads(output.result())
+        with subprocess.Popen(bench, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as load:
+            disk, end = 0, None
+            while load.poll() is None and (end is None or time.monotonic() < end):
+                time.sleep(1)
+                disk = max(disk, disk_bytes(folder / "data"))
+                if end is None and live_tasks(http_port) >= backlog:
+                    end = time.monotonic() + seconds + 2
+            # The load generator would now drain the backlog, which takes longer than the measurement.
+            load.send_signal(signal.SIGINT)
+            phase = json.loads(load.communicate()[0])
+        assert not phase["cut_short"], "the measurement was interrupted"
         memory_kib = int(Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0])
     return {
         "lifecycles/s": phase["tasks_per_second"],

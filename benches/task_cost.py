@@ -1,6 +1,6 @@
 """Accounts for the work that an otherwise idle node does for one task.
 
-python benches/task_cost.py BINARY [--tasks N] [--profiles DIR]
+python benches/task_cost.py BINARY [--tasks N] [--only WORKLOAD ...] [--profiles DIR]
 
 It needs Linux, valgrind, and perf with permission to read tracepoints. Instructions, wakeups and system calls are counts,
 so they are comparable between runs on a noisy machine. CPU time is comparable only on an idle one. The counts include
@@ -18,10 +18,13 @@ import sys
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 
+import grpc
 from corndogs_client import Client, Job, Submit, SyncClient, Worker
+from corndogs_client._proto import corndogs_pb2 as pb
+from google.protobuf.message import Message
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests/python/support"))
 from servers import environment, free_ports, is_ready
@@ -72,6 +75,30 @@ def serial_deliveries(client: SyncClient, tasks: int) -> Callable[[], None]:
             await worker.run(handle_signals=False)
 
     return lambda: asyncio.run(drain())
+
+
+def unary_lifecycles(client: SyncClient, tasks: int) -> Callable[[], None]:
+    """64 clients of a generated stub each submit, claim and complete one task at a time."""
+
+    async def repeat(channel: grpc.aio.Channel, numbers: Iterator[int]) -> None:
+        def call(name: str, request: Message) -> Awaitable[bytes]:
+            return channel.unary_unary(f"/corndogs.v1alpha1.CorndogsService/{name}")(request.SerializeToString())
+
+        for _ in numbers:
+            await call("SubmitTask", pb.SubmitTaskRequest(queue="unary", payload=PAYLOAD.encode()))
+            task = pb.GetNextTaskResponse.FromString(await call("GetNextTask", pb.GetNextTaskRequest(queue="unary"))).task
+            await call("CompleteTask", pb.CompleteTaskRequest(uuid=task.uuid, attempt=task.attempt))
+
+    async def run() -> None:
+        numbers = iter(range(tasks))
+        async with grpc.aio.insecure_channel(client.addresses[0]) as channel:
+            await asyncio.gather(*(repeat(channel, numbers) for _ in range(64)))
+
+    return lambda: asyncio.run(run())
+
+
+WORKLOADS = {"submit": serial_submits, "delivery": serial_deliveries, "unary": unary_lifecycles}
+TITLES = {"submit": "Submit", "delivery": "Delivery and completion", "unary": "Three calls, 64 clients"}
 
 
 @contextlib.contextmanager
@@ -164,13 +191,14 @@ def main() -> None:
     parser.add_argument("binary")
     parser.add_argument("--tasks", type=int, default=1000)
     parser.add_argument("--profiles", type=Path, metavar="DIR", help="keep the profiles here, for callgrind_annotate")
+    parser.add_argument("--only", nargs="+", choices=WORKLOADS, default=list(WORKLOADS))
     options = parser.parse_args()
     columns = []
     with tempfile.TemporaryDirectory() as scratch:
-        for name, workload in {"submit": serial_submits, "delivery": serial_deliveries}.items():
-            run, file = (options.binary, workload, options.tasks), (options.profiles or Path(scratch)) / name
+        for name in options.only:
+            run, file = (options.binary, WORKLOADS[name], options.tasks), (options.profiles or Path(scratch)) / name
             columns.append(cpu_time(*run) + instructions(*run, file) + system_calls(*run, file.with_suffix(".trace")))
-    print("| For each task | Submit | Delivery and completion |\n|---|--:|--:|")
+    print(f"| For each task | {' | '.join(TITLES[name] for name in options.only)} |\n|---|{'--:|' * len(columns)}")
     for row in sorted(set().union(*columns)):
         means = [column[row] / options.tasks for column in columns]
         if max(means) >= 0.1:
