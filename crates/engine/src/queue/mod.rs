@@ -128,6 +128,7 @@ fn apply_command<S: ViewMut>(
     let perform_audited = |store: &mut S| {
         is_retried_claim = false;
         match audit_record {
+            None if tasks::claim_next::only_replays(kind.as_ref()) => Ok(Outcome::Task(None)),
             None => dispatch(store, now, kind),
             Some(record) => admin::audit::apply_audited(store, now, *record, kind, dispatch),
         }
@@ -176,9 +177,6 @@ fn count_submitted(kind: Option<&Kind>) -> usize {
 /// Applies a command, ignoring its idempotency key.
 fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Outcome, StoreError> {
     if let Some(Kind::Claim(claim)) = &kind {
-        if claim.only_replays {
-            return Ok(Outcome::Task(None));
-        }
         tasks::claim::set_aside(store, now, claim)?;
     }
     let view = &*store;

@@ -14,3 +14,8 @@ pub(crate) fn is_skipped(command: &Command, previous: Option<&Outcome>) -> bool 
     );
     !has_succeeded && matches!(&command.kind, Some(Kind::Claim(claim)) if claim.needs_previous)
 }
+
+/// Whether a command is a claim that its node has skipped, and has proposed only for the response that its key may have.
+pub(crate) fn only_replays(kind: Option<&Kind>) -> bool {
+    matches!(kind, Some(Kind::Claim(claim)) if claim.only_replays)
+}
