@@ -8,7 +8,7 @@ use tonic::{Request, Status};
 use crate::common::worker_stream::{Worker, complete_by_attempt, credit, hello};
 use crate::common::{Api, Server, http_call, wait_until};
 
-const CAPABILITIES: [&str; 14] = [
+const CAPABILITIES: [&str; 15] = [
     "reasons",
     "further_tasks",
     "steps",
@@ -93,7 +93,7 @@ async fn capabilities_come_with_tasks_and_after_changes() {
         .await;
     assert_eq!(
         worker.capabilities,
-        [&CAPABILITIES[..13], &CAPABILITIES[..]]
+        [&CAPABILITIES[..14], &CAPABILITIES[..]]
     );
 
     let claim = json!({"next": {"queue": "q", "waitMs": 30_000}, "maxTasks": 1});
