@@ -8,6 +8,11 @@ use tokio::sync::watch;
 
 use crate::clock;
 use crate::node::{DeliveryBudget, DeliveryPermit};
+use crate::queue::Outcome;
+use crate::store::rows;
+
+/// Smaller responses count only toward the memory for messages, like those of other calls.
+const MIN_TRACKED_BYTES: u64 = 16 << 10;
 
 /// The deliveries of one call. As an extension of its response, this passes through JSON encoding and compression.
 pub struct Deliveries {
@@ -39,6 +44,25 @@ impl Deliveries {
             budget: budget.clone(),
             unread: watch::Sender::default(),
             next_chunk: Mutex::default(),
+        })
+    }
+
+    /// Tracks the tasks of a unary claim's response, unless they are small.
+    pub fn track(
+        budget: &Arc<DeliveryBudget>,
+        claimed: &Outcome,
+        reserved: Option<DeliveryPermit>,
+    ) -> Option<Arc<Self>> {
+        let rows = match claimed {
+            Outcome::Task(row) => row.as_slice(),
+            Outcome::Tasks(rows) => rows.as_slice(),
+            _ => return None,
+        };
+        let memory = budget.settle(reserved, rows.iter().map(|row| -> &rows::Task { row }));
+        (memory.bytes() >= MIN_TRACKED_BYTES).then(|| {
+            let deliveries = Self::new(budget);
+            deliveries.add_to_next_chunk(vec![deliveries.begin(memory)]);
+            deliveries
         })
     }
 

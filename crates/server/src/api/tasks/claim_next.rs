@@ -7,7 +7,6 @@ use std::sync::{Arc, OnceLock};
 
 use tonic::{Response, Status};
 
-use super::lifecycle::track_delivery;
 use super::worker_identity;
 use crate::api::convert::responses;
 use crate::api::request::authorization::AuthorizedCall;
@@ -84,7 +83,7 @@ impl<'a> ClaimNext<'a> {
     }
 
     fn load(&self, mut claimed: Outcome, memory: Option<DeliveryPermit>) -> Option<Task> {
-        let deliveries = track_delivery(self.backend, &claimed, memory);
+        let deliveries = Deliveries::track(self.backend.node.deliveries(), &claimed, memory);
         claimed.load_payloads().ok()?;
         let task = responses::claimed_task_to_proto(claimed.claimed_tasks().first()?).ok()?;
         self.delivery.get_or_init(|| deliveries);

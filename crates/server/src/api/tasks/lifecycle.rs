@@ -2,7 +2,7 @@
 //! `completions`.
 
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
@@ -23,14 +23,10 @@ use crate::api::request::idempotency::IdempotentRequest;
 use crate::api::request::origin::CallOrigin;
 use crate::api::wire::deadline::max_wait;
 use crate::api::wire::status::{to_status, unexpected_outcome};
-use crate::node::{ClaimCall, DeliveryPermit, WaitTime};
+use crate::node::{ClaimCall, WaitTime};
 use crate::proto::durable::{Claim, ClaimTasks, command::Kind};
 use crate::proto::v1alpha1::*;
 use crate::queue::Outcome;
-use crate::store::rows;
-
-/// Smaller responses count only toward the memory for messages, like those of other calls.
-const MIN_TRACKED_BYTES: u64 = 16 << 10;
 
 pub async fn claim(
     backend: &Backend,
@@ -131,7 +127,8 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
         };
         let claimed = claimed.transpose().map_err(to_status)?;
         let mut outcome = claimed.map(|(outcome, memory)| {
-            deliveries.get_or_init(|| track_delivery(backend, &outcome, memory));
+            deliveries
+                .get_or_init(|| Deliveries::track(backend.node.deliveries(), &outcome, memory));
             outcome
         });
         if let Some(outcome) = &mut outcome {
@@ -149,25 +146,6 @@ async fn run_claim<R: IdempotentRequest + AccessControlled + Clone + Send + Sync
         response.extensions_mut().insert(deliveries.clone());
     }
     Ok(response)
-}
-
-pub(super) fn track_delivery(
-    backend: &Backend,
-    outcome: &Outcome,
-    reserved: Option<DeliveryPermit>,
-) -> Option<Arc<Deliveries>> {
-    let rows = match outcome {
-        Outcome::Task(row) => row.as_slice(),
-        Outcome::Tasks(rows) => rows.as_slice(),
-        _ => return None,
-    };
-    let budget = backend.node.deliveries();
-    let memory = budget.settle(reserved, rows.iter().map(|row| -> &rows::Task { row }));
-    (memory.bytes() >= MIN_TRACKED_BYTES).then(|| {
-        let deliveries = Deliveries::new(budget);
-        deliveries.add_to_next_chunk(vec![deliveries.begin(memory)]);
-        deliveries
-    })
 }
 
 /// Loads the payloads of claimed tasks. A batch omits a task whose payload stays unreadable: that task is dead by now, or
