@@ -17,10 +17,10 @@ use super::raw_codec::{RawCodec, Reply};
 
 type BodyFrame = Result<Frame<Bytes>, StdError>;
 
-/// Reads a request's only message. tonic reads any body that doesn't have it in one frame, and reports all errors.
+/// Reads a request's message. tonic reads any body that doesn't have it in one frame, and reports all errors.
 ///
 /// # Errors
-/// If the body fails, or has anything but one uncompressed message of at most `max_bytes`.
+/// If the body fails, or has no message, or one that is incomplete, compressed or larger than `max_bytes`.
 pub async fn read_message(
     body: impl HttpBody<Data = Bytes, Error = StdError> + Send + Unpin + 'static,
     max_bytes: usize,
@@ -59,10 +59,9 @@ async fn read_in_parts(
     let mut messages = Streaming::new_request(codec, body, None, Some(max_bytes));
     let message = messages.message().await?;
     let message = message.ok_or_else(|| Status::internal("Missing request message."))?;
-    match messages.message().await? {
-        Some(_) => Err(Status::internal("More than one request message.")),
-        None => Ok(message),
-    }
+    // Like tonic, this ignores further messages.
+    while messages.message().await?.is_some() {}
+    Ok(message)
 }
 
 /// The response to a successful call. Its message is encoded when the body is read.
@@ -132,7 +131,7 @@ mod tests {
             (b"\0\0\0\0\x04abcd", None),
             (b"\x01\0\0\0\x03abc", None),
             (b"\0\0\0\0\x01a\0\0", None),
-            (b"\0\0\0\0\x01a\0\0\0\0\x01b", None),
+            (b"\0\0\0\0\x01a\0\0\0\0\x01b", Some(b"a")),
         ];
         for (body, expected) in bodies {
             let whole = read(&[body]).await;
