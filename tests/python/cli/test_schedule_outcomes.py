@@ -73,6 +73,14 @@ def test_restarts_and_deployments_do_not_postpone_an_interval(server, node, cloc
     assert node.json(*deploy)["schedule"]["next_tick"] == first + 7 * DAY_S * 10**9
 
 
+def test_pause_and_resume_can_be_repeated_with_their_idempotency_key(node):
+    node.run("schedule", "create", "report", "--every", "7d", "-q", "reports")
+    for number, command in enumerate([["pause"], ["resume"], ["update", "--paused"]]):
+        for _ in range(2):
+            node.run("schedule", *command, "report", "--idempotency-key", f"key-{number}")
+            assert schedule(node)["paused"] == (command != ["resume"])
+
+
 def test_only_intervals_that_are_plain_cron_work_before_cluster_version_6(start):
     node = Node(start("--hold-version", "5").port)
     assert b"cluster version 6" in node.run("schedule", "set", "report", "--every", "90m", code=FAILED).stderr

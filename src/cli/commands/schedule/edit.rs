@@ -202,6 +202,8 @@ impl UpdateSchedule {
                 "paused" => paused;
                 "missed" => missed;
             }
+            // Another operator may have paused the schedule since it was read.
+            old.keep_pause = !given.contains("paused");
             let task = old.task.get_or_insert_default();
             merge_task(task, new.task.unwrap_or_default(), &given);
             backoff.apply_to_task(task)
@@ -302,8 +304,6 @@ async fn modify(
         keep_pause: false,
     };
     change(&mut request)?;
-    // Another operator may have paused the schedule since it was read.
-    request.keep_pause = !schedule.paused;
     save(client, request).await
 }
 

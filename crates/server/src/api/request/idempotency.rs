@@ -13,8 +13,8 @@ use crate::api::convert::validate::{CheckResult, invalid};
 use crate::proto::durable::RequestKey;
 use crate::proto::v1alpha1::{
     CompleteTaskRequest, CompleteTasksRequest, FailTaskRequest, FinishAttemptRequest,
-    GetNextTaskRequest, SendMessageRequest, SubmitTaskRequest, SubmitTasksRequest,
-    SuspendTaskRequest,
+    GetNextTaskRequest, PutScheduleRequest, SendMessageRequest, SubmitTaskRequest,
+    SubmitTasksRequest, SuspendTaskRequest,
 };
 use corndogs_engine::traces::context;
 
@@ -117,6 +117,8 @@ fn normalize<R: IdempotentRequest>(request: &R) -> R {
         clear_volatile_fields(&mut batch.tasks);
     } else if let Some(fail) = any.downcast_mut::<FailTaskRequest>() {
         fail.error_details = None;
+    } else if let Some(put) = any.downcast_mut::<PutScheduleRequest>() {
+        put.keep_pause = false;
     } else if let Some(finish) = any.downcast_mut::<FinishAttemptRequest>() {
         clear_volatile_fields(&mut finish.tasks);
     } else if let Some(send) = any.downcast_mut::<SendMessageRequest>() {
@@ -217,6 +219,18 @@ mod tests {
         for (one, another) in digests(&plain).iter().zip(digests(&other)) {
             assert_ne!(*one, another);
         }
+    }
+
+    #[test]
+    fn a_schedule_is_the_same_request_for_a_node_without_keep_pause() {
+        let [sent, decoded] = [true, false].map(|keep_pause| PutScheduleRequest {
+            keep_pause,
+            ..Default::default()
+        });
+        assert_eq!(
+            digest("PutSchedule", &sent),
+            digest("PutSchedule", &decoded)
+        );
     }
 
     #[test]
