@@ -304,7 +304,8 @@ def test_almost_full_disk_skips_only_the_claim(small_disk: Path, start: Callable
 def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """Each caller's name is also its token, and the only queue in which it has `work`. The admin has all."""
     home, rules = tmp_path_factory.mktemp("secured"), ""
-    for name, limits in [("admin", ""), ("CompleteTask", ""), ("UpdateTask", ""), ("slow", "claims_per_s = 1")]:
+    limited = [("slow", "claims_per_s = 1"), ("trickle", "claims_per_s = 10")]
+    for name, limits in [("admin", ""), ("CompleteTask", ""), ("UpdateTask", ""), *limited]:
         role, queue = ("admin", "*") if name == "admin" else ("work", name)
         rules += f'[[caller]]\nname = "{name}"\ntokens = ["sha256:{hashlib.sha256(name.encode()).hexdigest()}"]\n'
         rules += f'may = [{{ roles = ["{role}"], queues = ["{queue}"] }}, {{ roles = ["submit", "read"], queues = ["*"] }}]\n'
@@ -339,6 +340,12 @@ def test_callers_claim_rate_skips_the_claim_but_neither_the_completion_nor_a_ret
     assert 0 < claimed < 20
     assert [slow.finish("CompleteTask", task, key=task.uuid) for task in tasks] == responses
     assert admin.counts() == {"charging": claimed, "new": 20 - claimed}
+
+
+def test_empty_claims_of_completions_leave_the_callers_rate_to_its_own_claims(secured: Server) -> None:
+    api = Api(secured.port, queue="trickle", token="trickle")
+    for _ in range(8):
+        assert not api.finish("CompleteTask", api.running()).HasField("claimed_task")
 
 
 def retried(call: Callable[[], Any]) -> Any:

@@ -114,6 +114,12 @@ impl AuthorizedCall {
         self.begin_wait(wait_ms)
     }
 
+    /// Counts an optional claim, unless that could cause the rejection of the caller's other claims.
+    pub fn try_spare_claim(&self) -> bool {
+        let (account, limits) = (&self.known.account, &self.known.caller.limits);
+        account.has_spare_claims(limits) && account.count_claim(limits).is_ok()
+    }
+
     /// Counts a wait against the caller's limits if `wait_ms` is positive.
     ///
     /// # Errors

@@ -73,7 +73,7 @@ impl<'a> ClaimNext<'a> {
         let next = NextClaim {
             claim,
             key,
-            count: &|| pass.begin_claim(0).is_ok(),
+            count: &|| pass.try_spare_claim(),
         };
         let envelope = terms.bind_with_envelope(&mut kind);
         let outcomes = node.execute_and_claim((kind, envelope), next, &self.call);
