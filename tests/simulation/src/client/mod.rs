@@ -223,20 +223,34 @@ impl Caller {
             .await;
         let answer = answer?.into_inner();
         if let Some(task) = &answer.task {
-            let lease = Lease {
-                holder: format!("{}-{}", self.name, self.calls),
-                asked_ms,
-                told_ms: now_ms(),
-            };
-            with_history(|told| {
-                told.record_lease(task, lease);
-                told.newest.check(task, asked_ms);
-            });
+            self.record_claim(task, asked_ms);
         }
         Some(answer)
     }
 
+    fn record_claim(&self, task: &Task, asked_ms: u64) {
+        let lease = Lease {
+            holder: format!("{}-{}", self.name, self.calls),
+            asked_ms,
+            told_ms: now_ms(),
+        };
+        with_history(|told| {
+            told.record_lease(task, lease);
+            told.newest.check(task, asked_ms);
+        });
+    }
+
     async fn complete(&mut self, task: &Task) {
+        self.complete_and_claim(task, false).await;
+    }
+
+    /// Completes a task. With `claims_next`, returns the next task of its queue, if the same call has claimed one.
+    async fn complete_and_claim(&mut self, task: &Task, claims_next: bool) -> Option<Task> {
+        let claim = GetNextTaskRequest {
+            queue: task.queue.clone(),
+            worker: self.name.clone(),
+            ..Default::default()
+        };
         let used = self.chance.random_range(0..5);
         let is_said = !task.costs.is_empty() && self.chance.random_bool(0.7);
         let used = is_said.then_some(used);
@@ -251,6 +265,7 @@ impl Caller {
                 .map(|used| (history::keyed_limits::UNIT.to_owned(), used))
                 .into_iter()
                 .collect(),
+            claim_next: claims_next.then(|| Box::new(claim)),
             ..Default::default()
         };
         let asked_ms = now_ms();
@@ -259,8 +274,36 @@ impl Caller {
                 client.complete_task(request).await
             })
             .await;
-        if answer.is_some_and(|answer| answer.into_inner().task.is_some()) {
+        let answer = answer?.into_inner();
+        if answer.task.is_some() {
             with_history(|told| told.record_completion(task, asked_ms));
+        }
+        let claimed = *answer.claimed_task?;
+        if answer.task.is_none() {
+            report_violation(format!(
+                "{} was claimed by a call that completed nothing",
+                claimed.uuid
+            ));
+        }
+        with_world(|world| world.record_event("claim next", &self.name));
+        self.record_claim(&claimed, asked_ms);
+        Some(claimed)
+    }
+
+    /// Claims a task and ends its attempt, as well as those of the tasks that its completions claim.
+    async fn run_any(&mut self) {
+        let mut held = self.claim_any().await;
+        while let Some(task) = held.take() {
+            match self.chance.random_range(0..10) {
+                0..7 => self.pause(0..200).await,
+                // Usually, its lease has ended by then.
+                7..9 => self.pause(800..3000).await,
+                _ => return,
+            }
+            match self.random_below(4) {
+                0 => self.release(&task).await,
+                choice => held = self.complete_and_claim(&task, choice == 1).await,
+            }
         }
     }
 
@@ -338,20 +381,7 @@ impl Caller {
                     self.read_and_check(node).await;
                 }
                 10.. => _ = self.advance_workflows().await,
-                _ => {
-                    if let Some(task) = self.claim_any().await {
-                        match self.chance.random_range(0..10) {
-                            0..7 => self.pause(0..200).await,
-                            // Usually, its lease has ended by then.
-                            7..9 => self.pause(800..3000).await,
-                            _ => continue,
-                        }
-                        match self.random_below(4) {
-                            0 => self.release(&task).await,
-                            _ => self.complete(&task).await,
-                        }
-                    }
-                }
+                _ => self.run_any().await,
             }
             self.pause(1..40).await;
         }

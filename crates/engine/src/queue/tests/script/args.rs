@@ -31,6 +31,8 @@ pub fn read_claim(args: &mut ArgumentConsumer) -> Result<durable::Claim> {
         queue_weights: take_pairs(args, "weights")?,
         reports_lost_attempts: args.take_key("reports_lost") == Some("yes"),
         confirms_late_tasks: args.take_key("confirms") == Some("late"),
+        needs_previous: args.take_key("needs_previous") == Some("yes"),
+        only_replays: args.take_key("only_replays") == Some("yes"),
         reporting_slots: read_number(args, "slots")?.try_into()?,
         worker_id: read_number(args, "worker_id")?.try_into()?,
         ..Default::default()

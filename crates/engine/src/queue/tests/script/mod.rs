@@ -79,6 +79,7 @@ scripts!(
     callers,
     cancel,
     claim,
+    claim_next,
     claim_overrides,
     claim_tasks,
     checked_queue,
