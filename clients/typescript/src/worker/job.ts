@@ -198,7 +198,8 @@ export class Attempt implements CurrentAttempt {
   }
 
   throwIfAborted(): void {
-    this.#aborter.signal.throwIfAborted();
+    // Node.js creates the signal on first use, which costs a tenth of an empty task.
+    if (this.isAborted) this.#aborter.signal.throwIfAborted();
   }
 
   /** Calls the handler in the context of this attempt. A suspension or a misused step overrides its outcome. */
