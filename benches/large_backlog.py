@@ -94,6 +94,8 @@ def main() -> None:
     generator = list(binaries.values())[-1]
     results: dict[tuple[str, int], list[Result]] = {}
     for number, name, backlog in itertools.product(range(options.rounds), binaries, (0, options.backlog)):
+        # Otherwise, freeing the previous round's files would stall this round's syncs.
+        os.sync()
         with tempfile.TemporaryDirectory() as folder:
             result = measure(binaries[name], generator, backlog, options.seconds, Path(folder))
         print(f"round {number + 1}, {name}, backlog {backlog}: {result}", file=sys.stderr)
