@@ -274,11 +274,13 @@ export class Nodes implements Caller {
     if (now - this.#silentSince >= NEWS_MS && now - (this.#saidAt ?? -Infinity) >= REMIND_MS) {
       this.#saidAt = now;
       const at = addresses.join(", ");
-      let what = `cannot reach a server at ${at} (start one with \`corndogs run\`, or check the TLS settings)`;
+      let what = `cannot reach a server at ${at} (start one with \`corndogs run\`)`;
+      let hint = "";
       if (isRejection(why.code)) what = `the server at ${at} rejected this client`;
       else if (why.reason === "disk_full") what = `the server at ${at} is out of disk space`;
       else if (retryDelayOf(why)) what = `the gateway at ${at} is throttling requests`;
-      this.#log.warn(`${what}; retrying: ${why.message}`);
+      else hint = " (if it is running, check the TLS settings)";
+      this.#log.warn(`${what}; retrying: ${why.message}${hint}`);
     }
     return (retryDelayOf(why) ?? 0) + Math.random() * Math.min(FIRST_PAUSE_MS * 2 ** (tries - 1), MAX_PAUSE_MS);
   }

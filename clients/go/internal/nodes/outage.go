@@ -60,7 +60,8 @@ func (o *outage) recordFailure(why error) {
 	} else if isDue && wire.ReasonOf(why) == wire.DiskFull {
 		o.log().Warn("the server's disk is full; retrying", "addresses", o.addresses, "error", why)
 	} else if isDue {
-		o.log().Warn("cannot reach a server (start one with `corndogs run`, or check the TLS settings); retrying", "addresses", o.addresses, "error", why)
+		o.log().Warn("cannot reach a server (start one with `corndogs run`); retrying", "addresses", o.addresses, "error", why,
+			"hint", "if it is running, check the TLS settings")
 	}
 }
 

@@ -50,7 +50,7 @@ impl OutageLog {
                 tracing::warn!("the server at {addresses} rejected this client; retrying: {said}");
             }
             _ => tracing::warn!(
-                "cannot reach a server at {addresses} (start one with `corndogs run`, or check the TLS settings); retrying: {said}"
+                "cannot reach a server at {addresses} (start one with `corndogs run`); retrying: {said} (if it is running, check the TLS settings)"
             ),
         }
     }

@@ -41,9 +41,10 @@ async fn a_worker_says_what_it_waits_for() {
     cluster.nodes[0].process.kill();
     says(
         &worker,
-        &format!("cannot reach a server at {address} (start one with `corndogs run`, or check the TLS settings)"),
+        &format!("cannot reach a server at {address} (start one with `corndogs run`)"),
     )
     .await;
+    says(&worker, "check the TLS settings").await;
     cluster.nodes[0].process.start();
     says(&worker, "is reachable again").await;
 
