@@ -10,7 +10,7 @@
 #   macos             checks on Linux that the server and the core tests compile for macOS
 #   redmine           Redmine on the Sidekiq gem, in a Debian 13 of its own
 #   packages          builds the release into dist/, installs each package, and runs a task with it
-#   compatibility     the previous release's clusters, clients and tests
+#   compatibility     the clusters, clients and tests of every earlier release
 #   plain-api         the Java and PHP examples, and the gRPC guide's worker through leader kills and rolling restarts
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -56,8 +56,15 @@ packages() {
     packaging/check.sh dist
 }
 
+# Each release has a file of exclusions, and builds of several gigabytes.
 compatibility() {
-    tests/reliability.sh compatibility
+    local file release summary='' failed=''
+    for file in tests/compatibility/exclusions/*.txt; do
+        release=$(basename "$file" .txt)
+        part "$release" env RELEASE="$release" tests/reliability.sh compatibility
+        rm -rf "$(target_directory)/compatibility/$release/"*-target
+    done
+    report
 }
 
 # The Debian packages are those that the examples' READMEs name.

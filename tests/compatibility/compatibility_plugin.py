@@ -3,6 +3,7 @@
 import importlib
 import os
 import re
+import sys
 from pathlib import Path
 
 import pytest
@@ -25,7 +26,7 @@ def clients_under_test(pytestconfig: pytest.Config) -> None:
     imported = Path(str(importlib.import_module("corndogs_client").__file__))
     assert imported.is_relative_to(pytestconfig.rootpath / "clients"), f"another client was imported: {imported}"
     # The contract would take `corndogs work` from the server's binary. That of 0.2.0 has no such adapter.
-    if command := getattr(importlib.import_module("harness"), "WORKERS", {}).get("cli"):
+    if command := getattr(sys.modules.get("harness"), "WORKERS", {}).get("cli"):
         command[command.index(os.environ["CORNDOGS_BIN"])] = os.environ["COMPATIBILITY_WORKER"]
 
 

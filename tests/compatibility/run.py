@@ -15,6 +15,12 @@ from trees import CURRENT, ROOT, TYPESCRIPT, Release, current_binary, link, outp
 
 PREVIOUS_RELEASE = "bf564800"
 SIDEKIQ_TESTS = "tests/python/languages/test_sidekiq.py"
+CONTRACT = "tests/clients"
+PYTHON_TESTS = "clients/python/tests"
+# Before 0.2.0, these files had no directory of their own.
+CLI_TESTS = ("tests/python/cli", *(f"tests/python/test_{name}.py" for name in ("cli", "cli_incidents", "cluster_script", "limits")))
+# A part applies only to the releases that have its path.
+REQUIRED_PATHS = {"go": "clients/go", "typescript": TYPESCRIPT, "ruby": SIDEKIQ_TESTS, "adapters": CONTRACT, "old-server": CONTRACT}
 
 
 def upgrade(release: Release, results: Results) -> None:
@@ -24,11 +30,11 @@ def upgrade(release: Release, results: Results) -> None:
 
 def python(release: Release, results: Results) -> None:
     release.mixed.cargo("--example", "pipeline")
-    run_pytest(results, release.mixed, "clients/python/tests", current_binary(), current_binary())
+    run_pytest(results, release.mixed, [PYTHON_TESTS], current_binary(), current_binary())
 
 
 def go(release: Release, results: Results) -> None:
-    for package in ("clients/go", "clients/go/e2e"):
+    for package in release.existing("clients/go", "clients/go/e2e"):
         run_go(results, release.mixed.root / package)
 
 
@@ -57,7 +63,8 @@ def check_types(release: Release, results: Results) -> None:
 
 
 def rust(release: Release, results: Results) -> None:
-    built = release.mixed.cargo("--test", "e2e", "--test", "pipeline", "--example", "pipeline", "--example", "hello")
+    examples = release.existing("clients/rust/examples/pipeline.rs", "clients/rust/examples/hello.rs")
+    built = release.mixed.cargo("--test=e2e", "--test=pipeline", *(f"--example={Path(file).stem}" for file in examples))
     # One test ignores CORNDOGS_BIN.
     link(release.mixed.target / "debug" / "corndogs", current_binary())
     for source, executable in built.items():
@@ -70,26 +77,34 @@ def ruby(release: Release, results: Results) -> None:
     for file in release.mixed.root.glob("clients/ruby/test/*_test.rb"):
         if not results.select(file.name):
             file.unlink()
-    run_pytest(results, release.mixed, SIDEKIQ_TESTS, current_binary(), current_binary())
+    run_pytest(results, release.mixed, [SIDEKIQ_TESTS], current_binary(), current_binary())
 
 
 def cli(release: Release, results: Results) -> None:
-    run_pytest(results, release.mixed, "tests/python/cli", current_binary(), current_binary())
+    run_pytest(results, release.mixed, release.existing(*CLI_TESTS), current_binary(), current_binary())
 
 
 def cli_e2e(release: Release, results: Results) -> None:
-    run_libtest(results, release.tree.cargo("--test", "e2e")["tests/e2e/main.rs"], release.tree.root, "cli::")
+    if release.existing("tests/cli.rs"):
+        run_libtest(results, release.tree.cargo("--test", "cli")["tests/cli.rs"], release.tree.root)
+    else:
+        run_libtest(results, release.tree.cargo("--test", "e2e")["tests/e2e/main.rs"], release.tree.root, "cli::")
 
 
 def adapters(release: Release, results: Results) -> None:
     release.mixed.build_adapters()
     release.bundle_typescript("tools/contract.ts", "build")
-    run_pytest(results, release.mixed, "tests/clients", current_binary(), current_binary())
+    run_pytest(results, release.mixed, [CONTRACT], current_binary(), current_binary())
 
 
 def old_clients(release: Release, results: Results) -> None:
-    release.tree.build_adapters()
-    run_pytest(results, release.tree, "tests/clients", server=current_binary(), worker=release.binary)
+    if release.existing(CONTRACT):
+        release.tree.build_adapters()
+        tests = CONTRACT
+    else:
+        release.tree.cargo("--example", "pipeline")
+        tests = PYTHON_TESTS
+    run_pytest(results, release.tree, [tests], server=current_binary(), worker=release.binary)
 
 
 def old_server(release: Release, results: Results) -> None:
@@ -106,7 +121,7 @@ def old_server(release: Release, results: Results) -> None:
     if "TIME_LIMITS" not in gates:
         lacks.append("queue_time_limit")
     variables["CORNDOGS_TEST_SERVER_LACKS"] = " ".join(lacks)
-    run_pytest(results, CURRENT, "tests/clients", server=release.binary, worker=current_binary(), **variables)
+    run_pytest(results, CURRENT, [CONTRACT], server=release.binary, worker=current_binary(), **variables)
 
 
 PARTS: dict[str, Callable[[Release, Results], None]] = {
@@ -149,7 +164,7 @@ def main() -> int:
 
     summary, failures = [row("part", *OUTCOMES, "seconds")], []
     for part in arguments.parts:
-        if part == "ruby" and not output("git", "ls-tree", release.commit, SIDEKIQ_TESTS):
+        if part in REQUIRED_PATHS and not release.existing(REQUIRED_PATHS[part]):
             continue
         start = time.monotonic()
         results = Results(release.home / f"{part}.txt", exclusions)

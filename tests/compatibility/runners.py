@@ -23,7 +23,7 @@ def capture(command: list[str | Path], cwd: Path, **variables: str) -> subproces
     return ran
 
 
-def run_pytest(results: Results, tree: Tree, tests: str, server: Path, worker: Path, **variables: str) -> None:
+def run_pytest(results: Results, tree: Tree, tests: list[str], server: Path, worker: Path, **variables: str) -> None:
     # The tests look for the Rust client's examples beside the server.
     binaries = results.path.with_suffix(".bin")
     link(binaries / "corndogs", server)
@@ -46,7 +46,7 @@ def run_pytest(results: Results, tree: Tree, tests: str, server: Path, worker: P
         tree.root / "clients/python/corndogs_client",
     )
     command = [sys.executable, "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider", "-p", "compatibility_plugin"]
-    command += ["-c", "pytest.ini", "--continue-on-collection-errors", "-n", str(JOBS), "--dist", "loadgroup", tests]
+    command += ["-c", "pytest.ini", "--continue-on-collection-errors", "-n", str(JOBS), "--dist", "loadgroup", *tests]
     code = subprocess.call(command, cwd=tree.root, env=os.environ | variables)
     # 1 means that tests failed, and 5 that none was selected.
     if code not in (0, 1, 5):

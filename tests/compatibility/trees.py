@@ -17,7 +17,7 @@ TYPESCRIPT = "clients/typescript"
 # The mixed tree takes these from the release. Tests run the code in the examples and documents.
 PROGRAMS = re.compile(
     r"pytest\.ini|README\.md|docs/|examples/|tests/(python|clients)/|clients/(python|rust)/(tests/|examples/|README)"
-    r"|clients/go/(e2e/|example_test\.go|internal/cmd/contract/)|clients/ruby/test/"
+    r"|clients/go/(e2e/|internal/cmd/contract/)|clients/ruby/test/"
 )
 # It omits today's Go tests, and the server's test target that has the same name as the Rust client's.
 OMITTED = re.compile(r".*_test\.go|tests/e2e/")
@@ -49,7 +49,8 @@ def current_files() -> Files:
 
 
 def released_files(commit: str) -> Files:
-    files: Files = {}
+    # Releases before 0.2.0 had no options for pytest.
+    files: Files = {"pytest.ini": (b"[pytest]\n", 0o644)}
     with tarfile.open(fileobj=BytesIO(subprocess.check_output(["git", "archive", commit], cwd=ROOT))) as archive:
         for member in archive:
             if member.issym():
@@ -64,10 +65,16 @@ def adapt(name: str, content: bytes) -> bytes:
         # With today's profiles, today's compiled dependencies are reused.
         profiles = PROFILES.findall((ROOT / name).read_text(encoding="utf-8"))
         return "".join([PROFILES.sub("", content.decode()), *profiles]).encode()
-    if name.startswith("tests/e2e/cli/"):
+    if name.startswith("tests/e2e/cli/") or name == "tests/cli.rs":
         # These tests would ignore CORNDOGS_BIN, and run the release's command line.
-        return content.replace(b'env!("CARGO_BIN_EXE_corndogs")', b"crate::common::binary()")
+        return content.replace(b'env!("CARGO_BIN_EXE_corndogs")', b'std::path::PathBuf::from(std::env::var("CORNDOGS_BIN").unwrap())')
     return content
+
+
+def is_program(name: str, file: tuple[bytes, int] | Path) -> bool:
+    # Go's external tests can use only the public API.
+    is_external_go_test = name.endswith("_test.go") and isinstance(file, tuple) and b"package corndogs_test\n" in file[0]
+    return bool(PROGRAMS.match(name)) or is_external_go_test
 
 
 def write_tree(root: Path, files: Files) -> None:
@@ -126,7 +133,7 @@ class Tree:
         return {str(source.relative_to(self.root)): Path(executable) for source, executable in built.items()}
 
     def build_binary(self) -> Path:
-        return self.cargo("--bin", "corndogs", "--example", "hello")["src/main.rs"]
+        return self.cargo("--bin", "corndogs", "--example", "pipeline")["src/main.rs"]
 
     def build_typescript(self) -> None:
         output("node", "tools/build.js", cwd=self.root / TYPESCRIPT)
@@ -153,13 +160,16 @@ class Release:
         self.home = TARGET.resolve() / "compatibility" / commit[:8]
         self.home.mkdir(parents=True, exist_ok=True)
 
+    def existing(self, *paths: str) -> list[str]:
+        return [path for path in paths if output("git", "ls-tree", self.commit, path)]
+
     @cached_property
     def tree(self) -> Tree:
         return self._write("release", released_files(self.commit))
 
     @cached_property
     def mixed(self) -> Tree:
-        programs = {name: file for name, file in released_files(self.commit).items() if PROGRAMS.match(name)}
+        programs = {name: file for name, file in released_files(self.commit).items() if is_program(name, file)}
         rest = {name: file for name, file in current_files().items() if not (PROGRAMS.match(name) or OMITTED.match(name))}
         return self._write("mixed", rest | programs)
 
