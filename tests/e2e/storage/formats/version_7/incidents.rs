@@ -122,7 +122,8 @@ pub async fn assert_are_kept(format: &Path) {
     let written: Value = serde_json::from_slice(&written).unwrap();
     let (home, clock) = (tempfile::tempdir().unwrap(), FakeWallClock::new());
     for data in data_directories(format, home.path()) {
-        clock.set_offset(written["written_s"].as_i64().unwrap() - now_s());
+        // Rounded up: with a clock before the time of writing, a running handler's incident would start earlier.
+        clock.set_offset(written["written_s"].as_i64().unwrap() + 1 - now_s());
         let webhook = Webhook::new().await;
         let setup = webhook.apply_to(clock.apply_to(ServerSetup::new(&data)));
         let server = setup.start().await;
