@@ -3,7 +3,9 @@
 It is as strict as the server about names of fields, and keeps no deadline: a client has to keep its own.
 """
 
+import importlib
 import json
+import pkgutil
 import queue
 import select
 import socket
@@ -19,9 +21,10 @@ import h2.events
 import h2.exceptions
 from google.protobuf import json_format, message_factory
 
-from corndogs_client._proto import corndogs_pb2, records_pb2
+from corndogs_client import _proto
 
-_SERVICES = [service for module in (corndogs_pb2, records_pb2) for service in module.DESCRIPTOR.services_by_name.values()]
+_MODULES = [importlib.import_module(f"{_proto.__name__}.{module.name}") for module in pkgutil.iter_modules(_proto.__path__)]
+_SERVICES = [service for module in _MODULES for service in module.DESCRIPTOR.services_by_name.values()]
 _METHODS = {method.name: method for service in _SERVICES for method in service.methods}
 _PREFIX = struct.Struct(">BI")
 _END = 2
