@@ -135,6 +135,30 @@ def test_back_keeps_its_place(start, open_page):
     expect(page.get_by_role("heading", name="Attempts")).to_be_visible()
 
 
+def test_search_keeps_its_focus_when_the_incidents_arrive(start, open_page):
+    server = start()
+    fill(server)
+    page = open_page(server, "workers")
+    held = []
+
+    def hold_incidents(route):
+        if route.request.post_data_json.get("withIncidents"):
+            held.append(route)
+        else:
+            route.continue_()
+
+    page.route("**/GetOverview", hold_incidents)
+    page.get_by_role("link", name="Overview", exact=True).click()
+    expect(page.get_by_role("heading", name="Queues", exact=True)).to_be_visible()
+    search = page.get_by_placeholder("Contains…")
+    search.focus()
+    expect(page.get_by_role("region", name="Incidents")).to_have_count(0)
+    for route in held:
+        route.continue_()
+    expect(page.get_by_role("region", name="Incidents")).to_be_visible()
+    expect(search).to_be_focused()
+
+
 def test_hidden_page_stops_polling(start, open_page):
     server = start()
     fill(server)

@@ -41,10 +41,11 @@ export function Overview({ query, may }) {
   const isClusterHealthy = cluster.data && isHealthy(cluster.data);
   const isUnavailable = cluster.data && !hasQuorum(cluster.data) && !incidents.data;
   const sums = [...statusTotals(data), ["Completed, last hour", count(events.completed)], [failText, failRate, isFailing]];
+  // Without the div, Preact would move the elements below when the incidents arrive, and the search field would lose its focus.
   return html`
-    ${!isClusterHealthy && nodes}
+    <div>${!isClusterHealthy && nodes}
     ${isUnavailable ? html`<p class="card">Queues and incidents are unavailable until a majority of the nodes is reachable and has elected a leader. This page then updates automatically. <a href=${link("cluster")}>Show nodes</a></p>` : html`<${ErrorBanner} error=${error ?? incidents.error} />
-      <${Incidents} found=${incidents} linkedId=${query.incident} ends=${ends} may=${may} done=${overview.again} />`}
+      <${Incidents} found=${incidents} linkedId=${query.incident} ends=${ends} may=${may} done=${overview.again} />`}</div>
     ${overview.data && html`
       <${Totals} totals=${sums} />${isClusterHealthy && html`<div class="health">${nodes}</div>`}
       <details class="card" onToggle=${event => setHistory(event.target.open)}><summary><b>History</b> <span class="soft">Throughput, backlog and recent changes</span></summary>${hasHistory && html`<${History} onPick=${show} /><p class="soft">Click a point in the chart to see its queues and tasks.</p>`}</details>
