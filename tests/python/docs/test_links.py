@@ -15,12 +15,13 @@ def tree():
 def test_files_that_documents_name_are_there():
     """In ARCHITECTURE.md, a path may begin at any folder; elsewhere, at the top of the tree."""
     everything = "".join(f"/{path}\n" for path in tree())
+    directories = {path.split("/")[0] for path in tree() if "/" in path}
     patterns = ["docs/**/*.md", "tools/*/*.md", "proto/*.md", "tests/*.md", "tests/*/*.md"]
     for document in ["ARCHITECTURE.md", *(path for pattern in patterns for path in ROOT.glob(pattern))]:
         text = (ROOT / document).read_text(encoding="utf-8")
         for path in re.findall(r"`([\w.-]+(?:/[\w.-]*)+|[\w-]+\.(?:rs|py|md|sh))`", text):
             path = path.removeprefix("./")
-            is_ours = (ROOT / path.split("/")[0]).is_dir() and not path.startswith(("target/", "../"))
+            is_ours = path.split("/")[0] in directories
             if document == "ARCHITECTURE.md" or is_ours:
                 assert re.search(rf"/{path.rstrip('/')}(\.rs)?[/\n]", everything), f"{document} names {path}"
 
