@@ -56,7 +56,7 @@ packages() {
     packaging/check.sh dist
 }
 
-# Each release has a file of exclusions, and builds of several gigabytes.
+# The exclusion files name the releases. Each release's builds take gigabytes, so they are deleted after its tests.
 compatibility() {
     local file release summary='' failed=''
     for file in tests/compatibility/exclusions/*.txt; do

@@ -53,7 +53,7 @@ async fn let_two_die(apis: &[Api]) {
     }
 }
 
-/// The first release has neither runs nor results, so its tasks are canceled by queue.
+/// The first release has no runs, so its tasks are canceled by queue.
 async fn cancel(apis: &[Api], run: String, has_runs: bool) {
     let by_run = CancelRunRequest {
         run,
