@@ -68,6 +68,10 @@ def adapt(name: str, content: bytes) -> bytes:
     if name.startswith("tests/e2e/cli/") or name == "tests/cli.rs":
         # These tests would ignore CORNDOGS_BIN, and run the release's command line.
         return content.replace(b'env!("CARGO_BIN_EXE_corndogs")', b'std::path::PathBuf::from(std::env::var("CORNDOGS_BIN").unwrap())')
+    if name == "tests/clients/proxy.py":
+        # Tests check the flag as soon as their client has the response, so it must be set first.
+        send, flag = b"                target.sendall(data)\n", b"                self.is_used |= is_answer\n"
+        return content.replace(send + flag, flag + send)
     return content
 
 
