@@ -48,6 +48,7 @@ impl Invariants {
                 self.check_identity(world, id);
             }
             self.check_quorum(world);
+            check_readiness(world);
         });
     }
 
@@ -190,5 +191,27 @@ impl Invariants {
             );
             world.record_violation(what);
         }
+    }
+}
+
+/// Kubernetes evicts a pod whenever all are ready, so each set of voters must then survive the loss of any one node.
+fn check_readiness(world: &mut World) {
+    let running = world.nodes.values().filter_map(|slot| slot.node.as_ref());
+    let ready: Vec<&Node> = running.filter(|node| node.health().is_ready()).collect();
+    if ready.len() as u64 != NODES {
+        return;
+    }
+    let statuses = ready.iter().map(|node| node.status());
+    let Some(newest) = statuses.max_by_key(|status| status.applied_index) else {
+        return;
+    };
+    // A removed node is not notified, and stays ready for a moment.
+    let is_complete = (1..=NODES).all(|id| newest.member(id).is_some());
+    let ready: BTreeSet<MemberId> = ready.iter().map(|node| node.raft().me()).collect();
+    if is_complete && newest.voters.iter().any(|voters| *voters != ready) {
+        let voters = &newest.voters;
+        world.record_violation(format!(
+            "{ready:?} are ready, but the voters are {voters:?}"
+        ));
     }
 }

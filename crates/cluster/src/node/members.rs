@@ -12,7 +12,7 @@ use crate::clock;
 use crate::proto::cluster::{self, ChangeRequest, ChangeResponse};
 use crate::raft::member_id::MemberId;
 use crate::raft::network::host::Requester;
-use crate::raft::quorum::{ResponsiveMembers, format_ids};
+use crate::raft::quorum::{ResponsiveMembers, format_ids, format_nodes, replaced_voters};
 use crate::raft::{ChangeFailure, Leadership};
 
 /// How long a member that rejects a status request may take to report whether it is empty.
@@ -107,7 +107,14 @@ impl Node {
             })
             .collect();
         if status.is_changing {
+            let replaced = replaced_voters(&status.voters);
             changes.push(match &status.voters[..] {
+                _ if !replaced.is_empty() => {
+                    format!(
+                        "{} is rejoining and is becoming a voter",
+                        format_nodes(&replaced)
+                    )
+                }
                 [from, .., to] => {
                     let (from, to) = (format_ids(from), format_ids(to));
                     format!("the voters are changing from {from} to {to}")

@@ -140,6 +140,11 @@ async fn become_ready(node: &Node, status: &GroupStatus, first_target: u64) {
         }
         return;
     }
+    // Kubernetes stops another node as soon as this one is ready, so the quorum must be able to rely on its vote.
+    if !node.raft.status().is_full_voter {
+        set_catching_up(node, "waiting for the leader to promote it to a voter");
+        return;
+    }
     if !scrub::compare_with_peers(node).await {
         return;
     }

@@ -73,8 +73,15 @@ impl ResponsiveMembers {
         if sets.iter().all(|voters| self.has_quorum(voters)) {
             return None;
         }
-        let all: Voters = sets.iter().flatten().copied().collect();
+        let mut all: Voters = sets.iter().flatten().copied().collect();
+        let replaced = replaced_voters(sets);
+        // These have lost their data, so they cannot be restarted.
+        all.retain(|voter| !replaced.contains(voter));
         let vote = match sets {
+            _ if !replaced.is_empty() => format!(
+                "the replacement of {} is in progress and requires enough of the other voters for a majority",
+                format_nodes(&replaced)
+            ),
             [from, .., to] => format!(
                 "the change of voters from {} to {} is in progress and requires a majority of both sets",
                 format_ids(from),
@@ -111,6 +118,13 @@ impl ResponsiveMembers {
         let missing: Vec<String> = silent.into_iter().chain(behind).collect();
         missing.join(" and ")
     }
+}
+
+/// The voters that a change in progress replaces with later incarnations.
+pub fn replaced_voters(sets: &[Voters]) -> Voters {
+    let all = || sets.iter().flatten().copied();
+    let is_replaced = |old: &MemberId| all().any(|new| new.id() == old.id() && new > *old);
+    all().filter(is_replaced).collect()
 }
 
 /// "node 1", or "nodes 1, 2 and 3".
@@ -217,5 +231,23 @@ mod tests {
             said.contains("voters from 1, 2 and 3 to 1 and 3 is in progress"),
             "{said}"
         );
+    }
+
+    #[test]
+    fn interrupted_replacement_names_only_the_nodes_that_can_be_restarted() {
+        let new = MemberId::new(1, 9);
+        let mut after = voters(&[2, 3]);
+        after.insert(new);
+        let mut responding = responsive(&[3]);
+        responding.ready.insert(new);
+        let reason = responding.no_quorum_reason(&[voters(&[1, 2, 3]), after]);
+        let reason = reason.unwrap();
+        for part in [
+            "no response from node 2,",
+            "the replacement of node 1 is in progress",
+            "restart node 2 with",
+        ] {
+            assert!(reason.contains(part), "{reason}");
+        }
     }
 }

@@ -70,6 +70,8 @@ pub struct GroupStatus {
     pub members: Vec<Member>,
     /// The sets of voters. During a membership change there are two, and a majority of each must agree.
     pub voters: Vec<Voters>,
+    /// Whether this node is in every set of voters, both in the committed membership and in the newest one.
+    pub is_full_voter: bool,
     /// Whether a membership change is in progress.
     pub is_changing: bool,
     /// Whether the first step of a change of voters (the joint configuration) is committed, and the second is pending.
@@ -95,6 +97,10 @@ impl GroupStatus {
         });
         let is_committed = metrics.membership_config == metrics.committed_membership_config;
         let is_joint = membership.get_joint_config().len() > 1;
+        let committed = metrics.committed_membership_config.membership();
+        let votes_in = |sets: &[Voters]| {
+            !sets.is_empty() && sets.iter().all(|voters| voters.contains(&metrics.id))
+        };
         Self {
             id: metrics.id,
             role: match metrics.state {
@@ -110,6 +116,8 @@ impl GroupStatus {
             snapshot_index: index(&metrics.snapshot),
             members: members.collect(),
             voters: membership.get_joint_config().clone(),
+            is_full_voter: votes_in(membership.get_joint_config())
+                && votes_in(committed.get_joint_config()),
             is_changing: !is_committed || is_joint,
             is_half_changed: is_committed && is_joint,
             failure: metrics
