@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use corndogs::proto::v1alpha1::SubmitTaskRequest;
 use rustix::process::Signal;
+use tonic::Code;
 
 use crate::common::cluster::{Cluster, CommandOutput, Node};
 use crate::common::history::History;
@@ -312,4 +313,31 @@ async fn a_change_whose_leader_is_lost_is_finished() {
         assert_eq!(status.changes, Vec::<String>::new());
         remove(&mut cluster, 4, asked).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn write_through_a_removed_node_is_rejected_and_has_no_effect() {
+    let mut cluster = Cluster::start(3).await;
+    let mut random = Random::seeded("removed node");
+    let (removed, leader) = cluster.follower_and_leader(&mut random).await;
+    let mut api = cluster.api(removed);
+    let words = ["remove-node", &removed.to_string()];
+    cluster.run_command_ok(leader, &words).await;
+
+    let error = api.submit(SubmitTaskRequest::default()).await.unwrap_err();
+    assert_eq!(error.code(), Code::Unavailable, "{error}");
+    assert!(error.message().contains("nothing was done"), "{error}");
+    wait_until("an unready node that names its removal", async || {
+        let (code, reason) = cluster.node(removed).readyz().await;
+        (code == 503 && reason.contains("was removed")).then_some(())
+    })
+    .await;
+    let (_, task_count) = cluster.api(leader).queues().await.unwrap();
+    assert_eq!(task_count, 0);
+
+    let member = cluster.node(removed).member_arg();
+    cluster.run_command_ok(leader, &["add-node", &member]).await;
+    cluster.node_mut(removed).wait_ready().await;
+    api.submit(SubmitTaskRequest::default()).await.unwrap();
 }

@@ -1,6 +1,5 @@
 //! Lists the members of the cluster, and requests membership changes.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
@@ -151,7 +150,7 @@ impl Node {
     /// Explains why no leader is known. If too few voters respond, the message names the missing ones and the remedy.
     async fn diagnose_no_leader(&self) -> String {
         let status = self.raft.status();
-        if self.peers.is_replaced() || self.removed.load(Ordering::Relaxed) {
+        if self.peers.is_replaced() || self.peers.is_removed() {
             return no_leader_reason(self, &status);
         }
         let voters = status.members.iter().filter(|member| member.is_voter);

@@ -4,7 +4,6 @@
 //! member, the promotion also removes the old one. An earlier leader may have left such a change incomplete.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -39,14 +38,14 @@ pub async fn run(node: Node) {
         turn = turn.wrapping_add(1);
         lonely = match node.raft.leadership() {
             Leadership::Nobody => lonely + 1,
-            _ => {
-                node.removed.store(false, Ordering::Relaxed);
+            Leadership::Of { .. } => 0,
+            Leadership::Mine { .. } => {
+                node.peers.set_removed(false);
                 0
             }
         };
         if lonely % REMOVAL_CHECK_TICKS == REMOVAL_CHECK_TICKS - 1 {
-            let removed = is_removed(&node).await;
-            node.removed.store(removed, Ordering::Relaxed);
+            node.peers.set_removed(is_removed(&node).await);
         }
         for member in node.raft.status().members {
             node.peers.record_address(member.id, &member.address);

@@ -106,8 +106,6 @@ pub struct NodeInner {
     /// Held while a node joins and while the cluster version is raised, because a node must support the version at
     /// which it joins.
     joining: tokio::sync::Mutex<()>,
-    /// Whether the cluster reports that this node was removed.
-    removed: AtomicBool,
     /// The replication lag of the other members, while this node is the leader.
     replication_lag: ReplicationLag,
     /// Whether replication to the other members makes progress, while this node is the leader.

@@ -1,6 +1,5 @@
 //! Derives the node's health from Raft: whether it can serve, and if not, why.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::health::Health;
@@ -63,7 +62,7 @@ pub async fn watch(node: Node) {
         }
         let health = node.health.get();
         let fence = node.peers.fence();
-        let is_cut = is_cut || fence.is_some();
+        let is_cut = is_cut || fence.is_some() || node.peers.is_removed();
         match (&health, fence.or(trouble)) {
             // The node may learn the reason later, for example that it was removed.
             (
@@ -243,6 +242,7 @@ fn unavailable_reason(node: &Node, status: &GroupStatus) -> Option<String> {
             Some(age) if age < isolated_after(node) => None,
             _ => Some("this node is the leader, but cannot reach a quorum".into()),
         },
+        Leadership::Of { .. } if node.peers.is_removed() => Some(no_leader_reason(node, status)),
         Leadership::Of { leader, .. } if node.peers.leader_lacks_quorum() => {
             let leader = leader.id();
             Some(format!(
@@ -257,7 +257,7 @@ fn unavailable_reason(node: &Node, status: &GroupStatus) -> Option<String> {
 impl Node {
     /// Why this node cannot commit, if it is a member that lacks a quorum.
     pub fn quorum_problem(&self) -> Option<String> {
-        if self.removed.load(Ordering::Relaxed) || self.peers.is_replaced() {
+        if self.peers.is_removed() || self.peers.is_replaced() {
             return None;
         }
         match self.health.get() {
@@ -283,7 +283,7 @@ pub(super) fn no_leader_reason(node: &Node, status: &GroupStatus) -> String {
     if node.peers.is_replaced() {
         return replaced_message(id);
     }
-    match node.removed.load(Ordering::Relaxed) {
+    match node.peers.is_removed() {
         true => format!("node {id} was removed from its cluster; stop it"),
         false => "no leader is known".into(),
     }

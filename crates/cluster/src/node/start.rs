@@ -85,7 +85,6 @@ impl Node {
             raft,
             peers,
             joining: tokio::sync::Mutex::default(),
-            removed: AtomicBool::default(),
             replication_lag: ReplicationLag::default(),
             replication: Mutex::default(),
             history: HistoryLimits::new(options.history.clone()),

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use openraft::ChangeMembers;
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::impls::BasicNode;
 use openraft::raft::Precondition;
@@ -93,6 +94,13 @@ impl Raft {
         let nodes = addresses.into_iter().map(node).collect();
         self.change_members(MembershipChange::SetNodes(nodes), &what)
             .await
+    }
+
+    /// Whether this node is the leader, and `member` is neither a voter nor a learner.
+    pub(super) fn leads_without(&self, member: MemberId) -> bool {
+        let metrics = self.server.borrow_watched();
+        let membership = metrics.membership_config.membership();
+        metrics.current_leader == Some(metrics.id) && membership.get_node(&member).is_none()
     }
 
     pub(super) fn removal_of(&self, id: u64) -> MembershipChange {

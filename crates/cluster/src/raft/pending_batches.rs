@@ -22,6 +22,8 @@ pub enum BatchFailure {
     NothingDone,
     /// Like `NothingDone`, because the leader is overloaded.
     Overloaded,
+    /// Like `NothingDone`, because this node was removed from the cluster.
+    NotMember,
     /// The batch may have been applied, or may still be.
     Unknown,
     /// Like `Unknown`, because applying is blocked on a checkpoint that can't be written to this node's disk.
@@ -102,7 +104,10 @@ struct BatchTable {
 impl BatchTable {
     /// Returns the callback of a batch that has been removed, and keeps its late one if it may still be applied.
     fn give_up(&mut self, (number, batch): (u64, Batch), lost: BatchFailure) -> OutcomeCallback {
-        let may_be_applied = !matches!(lost, BatchFailure::NothingDone | BatchFailure::Overloaded);
+        let may_be_applied = !matches!(
+            lost,
+            BatchFailure::NothingDone | BatchFailure::Overloaded | BatchFailure::NotMember
+        );
         if let Some(late) = batch.late.filter(|_| may_be_applied) {
             self.late.insert(number, late);
         }

@@ -136,7 +136,12 @@ impl LeaderStream {
                 |why| tracing::debug!(%leader, "cannot forward commands to the leader: {why}"),
             )
             .ok()?;
-        background::spawn(handle_rejections(raft.clone(), number, link.refusals));
+        background::spawn(handle_rejections(
+            raft.clone(),
+            peers.clone(),
+            number,
+            link.refusals,
+        ));
         Some(Self {
             number,
             leader: LeaderId {
@@ -229,8 +234,11 @@ fn concat_commands(batch: &[Proposal]) -> Bytes {
 
 /// Fails the batches that the leader rejects. When the stream ends, its other batches are in doubt until an entry of a
 /// later leadership shows that they are not in the log, or `ORPHANED_BATCH_TIMEOUT` expires.
-async fn handle_rejections(raft: Raft, route: u64, mut refusals: RejectedBatches) {
+async fn handle_rejections(raft: Raft, peers: Peers, route: u64, mut refusals: RejectedBatches) {
     while let Some((batch, lost)) = refusals.next().await {
+        if lost == BatchFailure::NotMember {
+            peers.set_removed(true);
+        }
         raft.batches().fail(batch, lost);
     }
     tokio::time::sleep(raft.timeout_scale().apply(ORPHANED_BATCH_TIMEOUT)).await;

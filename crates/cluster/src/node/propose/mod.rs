@@ -19,7 +19,7 @@
 //! | result | when | the client receives |
 //! |---|---|---|
 //! | applied | this node has applied its entry | the outcome, which may be a rejection by `queue` |
-//! | rejected | too many are pending, or no leader accepted it in `leader_timeout` | `Unavailable`: nothing was done |
+//! | rejected | too many are pending, this node was removed, or no leader accepted it in `leader_timeout` | `Unavailable`: nothing was done |
 //! | retried | it is definitely not in the log, as after a leader change | nothing yet: a delay, not an error |
 //! | unknown | it may be in the log, and this node can't find out | `Unknown`: it may have been applied |
 //!

@@ -204,6 +204,10 @@ impl Proposer {
             }
             Err(BatchFailure::NothingDone) => proposer.retry(proposals),
             Err(BatchFailure::Overloaded) => reject_all(proposals, &overloaded_error()),
+            Err(BatchFailure::NotMember) => {
+                let why = "this node was removed from its cluster";
+                reject_all(proposals, &NodeError::Unavailable(why.into()));
+            }
             Err(BatchFailure::Unknown) => {
                 let why = "the leader was lost before it confirmed that the command was committed";
                 reject_all(proposals, &NodeError::Unknown(why.into()));

@@ -43,6 +43,7 @@ impl RejectedBatches {
         let lost = match refusal.reason() {
             peer::forward_refusal::Reason::NotLeader => BatchFailure::NothingDone,
             peer::forward_refusal::Reason::Overloaded => BatchFailure::Overloaded,
+            peer::forward_refusal::Reason::NotMember => BatchFailure::NotMember,
         };
         Some((refusal.batch, lost))
     }

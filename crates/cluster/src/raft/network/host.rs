@@ -35,6 +35,7 @@ impl RejectionSender {
         use peer::forward_refusal::Reason;
         let reason = match lost {
             BatchFailure::Overloaded => Reason::Overloaded,
+            BatchFailure::NotMember => Reason::NotMember,
             _ => Reason::NotLeader,
         };
         let refusal = peer::ForwardRefusal {

@@ -87,6 +87,7 @@ struct Inner {
     /// Whether the leader (this node, or the one that it follows) gets no responses from a quorum.
     lacks_quorum: AtomicBool,
     cannot_commit: AtomicBool,
+    is_removed: AtomicBool,
     state: Mutex<KnownPeers>,
 }
 
@@ -136,6 +137,7 @@ impl Peers {
             tls,
             lacks_quorum: AtomicBool::default(),
             cannot_commit: AtomicBool::default(),
+            is_removed: AtomicBool::default(),
             state: Mutex::default(),
         };
         Self {
@@ -228,6 +230,16 @@ impl Peers {
     /// Whether the leader lacks a quorum, as far as this node knows.
     pub fn leader_lacks_quorum(&self) -> bool {
         self.inner.lacks_quorum.load(Ordering::Relaxed)
+    }
+
+    /// Records whether the cluster reports that this node was removed. A leader's next message clears this.
+    pub fn set_removed(&self, is_removed: bool) {
+        self.inner.is_removed.store(is_removed, Ordering::Relaxed);
+    }
+
+    /// Whether this node knows that it was removed.
+    pub fn is_removed(&self) -> bool {
+        self.inner.is_removed.load(Ordering::Relaxed)
     }
 
     /// Records that a later incarnation has replaced this node.

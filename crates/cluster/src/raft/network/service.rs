@@ -148,6 +148,7 @@ impl PeerServer {
             return;
         };
         if node.raft.record_leader_contact(vote.leader_id) {
+            self.peers.set_removed(false);
             self.peers.set_lacks_quorum(request.lacks_quorum);
             self.peers.set_cannot_commit(request.cannot_commit);
             if let Some(now) = request.now {
@@ -364,7 +365,8 @@ impl PeerService for PeerServer {
         &self,
         request: Request<Streaming<peer::ForwardRequest>>,
     ) -> Result<Response<Self::ForwardStream>, Status> {
-        let host = self.running_node(&request)?.host.clone();
+        let (node, from) = (self.running_node(&request)?, sender(request.metadata()));
+        let (host, raft) = (node.host.clone(), node.raft.clone());
         let mut requests = request.into_inner();
         let (refusals, refused) = mpsc::unbounded_channel();
         background::spawn(async move {
@@ -379,6 +381,11 @@ impl PeerService for PeerServer {
                         "forwarded commands rejected: their number does not match the declared count"
                     );
                     refusals.reject(origin.batch, BatchFailure::NothingDone);
+                    continue;
+                }
+                // A removed node receives no more entries, so it would never learn the outcomes.
+                if from.is_some_and(|from| raft.leads_without(from)) {
+                    refusals.reject(origin.batch, BatchFailure::NotMember);
                     continue;
                 }
                 host.propose_forwarded(ForwardedBatch {
