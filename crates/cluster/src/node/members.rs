@@ -110,7 +110,7 @@ impl Node {
             changes.push(match &status.voters[..] {
                 _ if !replaced.is_empty() => {
                     format!(
-                        "{} is rejoining and is becoming a voter",
+                        "{} is rejoining and is being promoted to voter",
                         format_nodes(&replaced)
                     )
                 }

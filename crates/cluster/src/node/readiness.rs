@@ -139,7 +139,7 @@ async fn become_ready(node: &Node, status: &GroupStatus, first_target: u64) {
         }
         return;
     }
-    // Kubernetes stops another node as soon as this one is ready, so the quorum must be able to rely on its vote.
+    // Kubernetes may evict another pod as soon as this one is ready, so this node must already count toward the quorum.
     if !node.raft.status().is_full_voter {
         set_catching_up(node, "waiting for the leader to promote it to a voter");
         return;

@@ -79,7 +79,7 @@ impl ResponsiveMembers {
         all.retain(|voter| !replaced.contains(voter));
         let vote = match sets {
             _ if !replaced.is_empty() => format!(
-                "the replacement of {} is in progress and requires enough of the other voters for a majority",
+                "the replacement of {} is in progress and requires a majority of both the old and the new voters",
                 format_nodes(&replaced)
             ),
             [from, .., to] => format!(
