@@ -9,7 +9,7 @@
 /// The version of a new cluster.
 pub const FIRST: u32 = 1;
 /// The newest version that this binary supports.
-pub const NEWEST: u32 = 9;
+pub const NEWEST: u32 = 10;
 /// A version for tests, which no release will use. Only debug builds support it.
 #[cfg(debug_assertions)]
 pub const TEST_VERSION: u32 = 1_000_000;

@@ -2,6 +2,6 @@
 
 module Corndogs
   module Sidekiq
-    VERSION = "0.6.0"
+    VERSION = "0.7.0"
   end
 end
