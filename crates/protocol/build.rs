@@ -70,6 +70,7 @@ const HIDDEN_FIELDS: &[&str] = &[
     "GetNextTaskResponse.capabilities",
     "GetNextTasksResponse.capabilities",
     "CompleteTaskRequest.handler",
+    "UpdateTaskRequest.handler",
     "claim_next",
     "claimed_task",
     "Task.reports_handler",
