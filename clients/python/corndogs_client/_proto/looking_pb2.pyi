@@ -235,7 +235,7 @@ class Transition(_message.Message):
     def __init__(self, time: _Optional[int] = ..., kind: _Optional[str] = ..., from_state: _Optional[str] = ..., to_state: _Optional[str] = ..., worker: _Optional[str] = ..., attempt: _Optional[int] = ..., error: _Optional[str] = ..., operator: _Optional[str] = ...) -> None: ...
 
 class TaskFilter(_message.Message):
-    __slots__ = ("queue", "current_state", "worker", "metadata", "submitted_from", "submitted_before", "updated_from", "updated_before", "is_in_flight", "is_delayed", "is_archived", "or_archived", "uuids", "attempt", "last_error", "run", "statuses", "unique_key")
+    __slots__ = ("queue", "current_state", "worker", "metadata", "submitted_from", "submitted_before", "updated_from", "updated_before", "is_in_flight", "is_delayed", "is_archived", "or_archived", "uuids", "attempt", "last_error", "run", "statuses", "unique_key", "stage")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -261,6 +261,7 @@ class TaskFilter(_message.Message):
     RUN_FIELD_NUMBER: _ClassVar[int]
     STATUSES_FIELD_NUMBER: _ClassVar[int]
     UNIQUE_KEY_FIELD_NUMBER: _ClassVar[int]
+    STAGE_FIELD_NUMBER: _ClassVar[int]
     queue: str
     current_state: str
     worker: str
@@ -279,7 +280,8 @@ class TaskFilter(_message.Message):
     run: str
     statuses: _containers.RepeatedScalarFieldContainer[str]
     unique_key: str
-    def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., worker: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., submitted_from: _Optional[int] = ..., submitted_before: _Optional[int] = ..., updated_from: _Optional[int] = ..., updated_before: _Optional[int] = ..., is_in_flight: bool = ..., is_delayed: bool = ..., is_archived: bool = ..., or_archived: bool = ..., uuids: _Optional[_Iterable[str]] = ..., attempt: _Optional[int] = ..., last_error: _Optional[str] = ..., run: _Optional[str] = ..., statuses: _Optional[_Iterable[str]] = ..., unique_key: _Optional[str] = ...) -> None: ...
+    stage: str
+    def __init__(self, queue: _Optional[str] = ..., current_state: _Optional[str] = ..., worker: _Optional[str] = ..., metadata: _Optional[_Mapping[str, str]] = ..., submitted_from: _Optional[int] = ..., submitted_before: _Optional[int] = ..., updated_from: _Optional[int] = ..., updated_before: _Optional[int] = ..., is_in_flight: bool = ..., is_delayed: bool = ..., is_archived: bool = ..., or_archived: bool = ..., uuids: _Optional[_Iterable[str]] = ..., attempt: _Optional[int] = ..., last_error: _Optional[str] = ..., run: _Optional[str] = ..., statuses: _Optional[_Iterable[str]] = ..., unique_key: _Optional[str] = ..., stage: _Optional[str] = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
     __slots__ = ("filter", "page_size", "page_token", "with_payload", "newest_first", "uuid_prefix", "metadata_value", "cause", "max_payload_bytes", "is_dead", "error_part", "payload_part", "status", "order", "uuid_suffix", "arguments", "search", "query")
