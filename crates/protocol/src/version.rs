@@ -154,6 +154,10 @@ gates! {
     9 SCHEDULE_CHANGES "A schedule with new times neither loses nor repeats a tick, and a replacement can keep its pause."
     9 TASK_LOGS "Task logs are records in namespaces of their own, which don't count towards the size limit of the others."
     9 CLAIM_NEXT "A claim can depend on the outcome of the completion or update before it."
+
+    10 STAGES "A task stores its stage, and a move to another one ends its backoff, clears its error and can delete its steps."
+    10 MOVE_COUNTS "The statistics count the attempts that end with a move to another stage."
+    10 BULK_CLAIM_TIMEOUTS "A bulk update's timeout replaces a task's claim timeout."
 }
 
 /// Enables the test version in debug builds.

@@ -122,6 +122,9 @@ impl FilterFlags {
 /// The filters that all commands for many tasks share.
 #[derive(Debug, Default, Args)]
 pub struct ContentFlags {
+    /// Tasks of this stage: those that wait in this state, and those that run, have died or have finished after a claim from it.
+    #[arg(long, value_name = "STATE", value_parser = NonEmptyStringValueParser::new())]
+    stage: Option<String>,
     /// Tasks with this unique key. `task list` then includes finished tasks.
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     unique_key: Option<String>,
@@ -176,6 +179,7 @@ impl ContentFlags {
         Ok(TaskFilter {
             metadata: collect_metadata(self.metadata.clone(), self.function.clone())?,
             unique_key: self.unique_key.clone().unwrap_or_default(),
+            stage: self.stage.clone().unwrap_or_default(),
             worker: self.worker.clone().unwrap_or_default(),
             run: self.run.clone().unwrap_or_default(),
             submitted_from: self.submitted_from.unwrap_or_default(),
@@ -281,6 +285,7 @@ pub fn describe_filter(filter: &TaskFilter, cause: &str) -> String {
     let named = [
         ("queue", &filter.queue),
         ("state", &filter.current_state),
+        ("stage", &filter.stage),
         ("status", &statuses),
         ("unique key", &filter.unique_key),
         ("worker", &filter.worker),

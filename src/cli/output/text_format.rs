@@ -128,7 +128,9 @@ pub fn task_fields(task: &Task) -> Vec<(&'static str, String)> {
     let (how, payload) = format_payload(&task.payload);
     let join = task.join.as_ref().filter(|join| join.is_held_back);
     let blocked_by = join.map(|join| format!("{} of {} dependencies", join.left, join.parts));
+    let has_hidden_stage = is_custom_state(&task.stage) && task.stage != task.current_state;
     let given = [
+        ("stage", text(&task.stage).filter(|_| has_hidden_stage)),
         ("is_canceling", task.is_canceling.then(|| "true".to_owned())),
         ("worker", text(&task.worker)),
         ("expires_at", time(task.expires_at)),

@@ -338,12 +338,14 @@ class UpdateTaskRequest(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., timeout: _Optional[int] = ..., new_state: _Optional[str] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ..., claim_next: _Optional[_Union[GetNextTaskRequest, _Mapping]] = ..., clear_steps: bool = ..., read_signals: _Optional[_Union[_steps_pb2.ReadSignals, _Mapping]] = ..., used: _Optional[_Mapping[str, int]] = ..., handler: _Optional[_Union[HandlerReport, _Mapping]] = ...) -> None: ...
 
 class UpdateTaskResponse(_message.Message):
-    __slots__ = ("task", "claimed_task")
+    __slots__ = ("task", "claimed_task", "warnings")
     TASK_FIELD_NUMBER: _ClassVar[int]
     CLAIMED_TASK_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     task: Task
     claimed_task: Task
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., claimed_task: _Optional[_Union[Task, _Mapping]] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., claimed_task: _Optional[_Union[Task, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CompleteTaskRequest(_message.Message):
     __slots__ = ("uuid", "queue", "current_state", "next_task", "attempt", "result", "result_missing", "further_tasks", "used", "read_signals", "handler", "claim_next")

@@ -85,7 +85,7 @@ class Flow(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., state: _Optional[str] = ..., count: _Optional[int] = ...) -> None: ...
 
 class EventCounts(_message.Message):
-    __slots__ = ("submitted", "claimed", "completed", "canceled", "timed_out", "dead", "failed", "expired", "refused", "throttled")
+    __slots__ = ("submitted", "claimed", "completed", "canceled", "timed_out", "dead", "failed", "expired", "refused", "throttled", "moved")
     SUBMITTED_FIELD_NUMBER: _ClassVar[int]
     CLAIMED_FIELD_NUMBER: _ClassVar[int]
     COMPLETED_FIELD_NUMBER: _ClassVar[int]
@@ -96,6 +96,7 @@ class EventCounts(_message.Message):
     EXPIRED_FIELD_NUMBER: _ClassVar[int]
     REFUSED_FIELD_NUMBER: _ClassVar[int]
     THROTTLED_FIELD_NUMBER: _ClassVar[int]
+    MOVED_FIELD_NUMBER: _ClassVar[int]
     submitted: int
     claimed: int
     completed: int
@@ -106,7 +107,8 @@ class EventCounts(_message.Message):
     expired: int
     refused: int
     throttled: int
-    def __init__(self, submitted: _Optional[int] = ..., claimed: _Optional[int] = ..., completed: _Optional[int] = ..., canceled: _Optional[int] = ..., timed_out: _Optional[int] = ..., dead: _Optional[int] = ..., failed: _Optional[int] = ..., expired: _Optional[int] = ..., refused: _Optional[int] = ..., throttled: _Optional[int] = ...) -> None: ...
+    moved: int
+    def __init__(self, submitted: _Optional[int] = ..., claimed: _Optional[int] = ..., completed: _Optional[int] = ..., canceled: _Optional[int] = ..., timed_out: _Optional[int] = ..., dead: _Optional[int] = ..., failed: _Optional[int] = ..., expired: _Optional[int] = ..., refused: _Optional[int] = ..., throttled: _Optional[int] = ..., moved: _Optional[int] = ...) -> None: ...
 
 class Lengths(_message.Message):
     __slots__ = ("count", "mean_us", "p50_us", "p90_us", "p99_us", "max_us")
@@ -157,7 +159,7 @@ class GetWorkersResponse(_message.Message):
     def __init__(self, workers: _Optional[_Iterable[_Union[WorkerFigures, _Mapping]]] = ..., has_more: bool = ..., window_start: _Optional[int] = ..., window_end: _Optional[int] = ..., is_complete: bool = ...) -> None: ...
 
 class WorkerFigures(_message.Message):
-    __slots__ = ("queue", "worker", "state", "last_seen", "claimed", "completed", "timed_out", "failed")
+    __slots__ = ("queue", "worker", "state", "last_seen", "claimed", "completed", "timed_out", "failed", "moved")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     WORKER_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -166,6 +168,7 @@ class WorkerFigures(_message.Message):
     COMPLETED_FIELD_NUMBER: _ClassVar[int]
     TIMED_OUT_FIELD_NUMBER: _ClassVar[int]
     FAILED_FIELD_NUMBER: _ClassVar[int]
+    MOVED_FIELD_NUMBER: _ClassVar[int]
     queue: str
     worker: str
     state: str
@@ -174,7 +177,8 @@ class WorkerFigures(_message.Message):
     completed: int
     timed_out: int
     failed: int
-    def __init__(self, queue: _Optional[str] = ..., worker: _Optional[str] = ..., state: _Optional[str] = ..., last_seen: _Optional[int] = ..., claimed: _Optional[int] = ..., completed: _Optional[int] = ..., timed_out: _Optional[int] = ..., failed: _Optional[int] = ...) -> None: ...
+    moved: int
+    def __init__(self, queue: _Optional[str] = ..., worker: _Optional[str] = ..., state: _Optional[str] = ..., last_seen: _Optional[int] = ..., claimed: _Optional[int] = ..., completed: _Optional[int] = ..., timed_out: _Optional[int] = ..., failed: _Optional[int] = ..., moved: _Optional[int] = ...) -> None: ...
 
 class GetHistoryRequest(_message.Message):
     __slots__ = ("queue", "current_state", "since", "until", "step_length_s", "function")

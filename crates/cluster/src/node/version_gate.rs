@@ -14,7 +14,12 @@ use corndogs_protocol::version;
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 18] = [
+const REQUIREMENTS: [Requirement; 19] = [
+    (
+        uses_stages,
+        version::STAGES,
+        "clear_steps, and changing tasks by stage, require cluster version 10; finish the upgrade of all nodes and retry",
+    ),
     (
         uses_strict_cancel,
         version::STRICT_CANCEL,
@@ -190,6 +195,14 @@ fn uses_limit_options(kind: &Kind) -> bool {
                 || !set.tiers.is_empty()
         }
         Kind::PauseLimit(pause) => pause.pause_s == i64::MAX,
+        _ => false,
+    }
+}
+
+fn uses_stages(kind: &Kind) -> bool {
+    match kind {
+        Kind::Update(update) => update.clear_steps,
+        Kind::Bulk(step) => step.filter.iter().any(|filter| !filter.stage.is_empty()),
         _ => false,
     }
 }

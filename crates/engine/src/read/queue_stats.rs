@@ -324,6 +324,8 @@ pub struct EventTotals {
     pub refused: u64,
     /// Leases that a worker released without using an attempt.
     pub throttled: u64,
+    /// Leases that ended with a move to another stage.
+    pub moved: u64,
 }
 
 impl EventTotals {
@@ -349,7 +351,7 @@ impl EventTotals {
         }
     }
 
-    fn counters_mut(&mut self) -> [(Event, &mut u64); 11] {
+    fn counters_mut(&mut self) -> [(Event, &mut u64); 12] {
         [
             (Event::Submitted, &mut self.submitted),
             (Event::Claimed, &mut self.claimed),
@@ -362,6 +364,7 @@ impl EventTotals {
             (Event::FirstFailed, &mut self.first_failed),
             (Event::Refused, &mut self.refused),
             (Event::Throttled, &mut self.throttled),
+            (Event::Moved, &mut self.moved),
         ]
     }
 }

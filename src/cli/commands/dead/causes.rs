@@ -10,6 +10,7 @@ use corndogs_console::escape::{escape_control, escape_name};
 use serde::Serialize;
 
 use crate::cli::commands::task::list_and_history::check_argument_search;
+use crate::cli::commands::task::state_names::check_stage;
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
@@ -189,6 +190,9 @@ async fn fetch_causes(
         };
         let mut page = client.read(next, TaskService::list_causes).await?;
         check_argument_search(&request.arguments, &page.capabilities)?;
+        if let Some(filter) = &request.filter {
+            check_stage(filter, &page.capabilities)?;
+        }
         sum.causes.append(&mut page.causes);
         let causes = sum.causes;
         sum = ListCausesResponse { causes, ..page };

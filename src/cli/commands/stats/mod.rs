@@ -463,6 +463,7 @@ fn merge_built_in_states(lines: &[LineFigures]) -> Vec<LineFigures> {
             expired: events(|one| one.expired),
             refused: events(|one| one.refused),
             throttled: events(|one| one.throttled),
+            moved: events(|one| one.moved),
         }),
         ..oldest.cloned().unwrap_or_default()
     };
@@ -524,6 +525,7 @@ fn format_queue_stats(response: &GetQueueFiguresResponse, queues: &[QueueOvervie
         "run_time_p99",
         "suspended",
         "throttled",
+        "moved",
     ])];
     for line in response
         .lines
@@ -556,10 +558,10 @@ fn format_queue_stats(response: &GetQueueFiguresResponse, queues: &[QueueOvervie
                 }),
             );
         }
-        row.extend([line.suspended, events.throttled].map(optional_count));
+        row.extend([line.suspended, events.throttled, events.moved].map(optional_count));
         rows.push(row);
     }
-    remove_empty_columns(&mut rows, &["state", "suspended", "throttled"]);
+    remove_empty_columns(&mut rows, &["state", "suspended", "throttled", "moved"]);
     remove_empty_columns(&mut rows, &["scheduled", "retrying", "blocked", "delayed"]);
     format_window(response.window_start, response.window_end) + &format_table(&rows)
 }
@@ -574,6 +576,7 @@ fn format_workers(response: &GetWorkersResponse) -> String {
         "completed",
         "timed_out",
         "failed",
+        "moved",
     ])];
     // The next page starts after a row's state.
     let hides_states = is_terminal()
@@ -600,8 +603,10 @@ fn format_workers(response: &GetWorkersResponse) -> String {
             worker.failed,
         ];
         row.extend(numbers.map(|count| count.to_string()));
+        row.push(optional_count(worker.moved));
         rows.push(row);
     }
+    remove_empty_columns(&mut rows, &["moved"]);
     if hides_states {
         remove_empty_columns(&mut rows, &["state"]);
     }

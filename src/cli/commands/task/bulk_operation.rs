@@ -201,6 +201,10 @@ impl BulkSelection {
                 "--max-tasks, --page-token and --idempotency-key cannot be combined with --arg, --error, --cause or --payload-contains".to_owned(),
             ));
         }
+        if !self.filter.stage.is_empty() {
+            let page = state_names::empty_page(&client.client, &self.filter.queue).await?;
+            state_names::check_stage(&self.filter, &page.capabilities)?;
+        }
         let mut checked = self.filter.clone();
         if state_names::needs_statuses(&self.filter)
             && !state_names::supports_statuses(&client.client, &self.filter.queue).await?

@@ -374,6 +374,7 @@ pub async fn fetch_task_page(
         request.filter.get_or_insert_default().statuses = vec![scope.to_owned()];
     }
     let page = client.read(request, TaskService::list_tasks).await?;
+    state_names::check_stage(&filter, &page.capabilities)?;
     if state_names::needs_statuses(&filter) && !state_names::is_applied(&filter, &page) {
         return Err(state_names::unsupported_error());
     }

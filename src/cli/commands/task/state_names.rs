@@ -47,6 +47,25 @@ fn has_statuses(page: &ListTasksResponse) -> bool {
 
 /// Whether the server applies a filter's statuses and unique key. An older one ignores them, and selects more tasks.
 pub async fn supports_statuses(client: &ClientFlags, queue: &str) -> Result<bool, CommandError> {
+    Ok(has_statuses(&empty_page(client, queue).await?))
+}
+
+/// Fails if a server with these capabilities ignores the filter's stage, and so selects more tasks.
+pub fn check_stage(filter: &TaskFilter, capabilities: &[String]) -> Result<(), CommandError> {
+    match filter.stage.is_empty() || capabilities.iter().any(|name| name == "stages") {
+        true => Ok(()),
+        false => Err(CommandError::Failed(
+            "the server cannot select tasks by stage; nothing was done\nhint: upgrade all nodes"
+                .to_owned(),
+        )),
+    }
+}
+
+/// A page without tasks, for its capabilities.
+pub async fn empty_page(
+    client: &ClientFlags,
+    queue: &str,
+) -> Result<ListTasksResponse, CommandError> {
     let request = ListTasksRequest {
         filter: Some(TaskFilter {
             queue: queue.to_owned(),
@@ -55,9 +74,7 @@ pub async fn supports_statuses(client: &ClientFlags, queue: &str) -> Result<bool
         }),
         ..ListTasksRequest::default()
     };
-    Ok(has_statuses(
-        &client.read(request, TaskService::list_tasks).await?,
-    ))
+    client.read(request, TaskService::list_tasks).await
 }
 
 /// Whether a page is correct for a filter that needs statuses. A node lists by status before its cluster is upgraded.

@@ -22,6 +22,7 @@ pub fn matches(filter: &Filter, task: &Task, is_archived: bool) -> bool {
         && (filter.statuses == 0 || Statuses(filter.statuses).contains(task.status(is_archived)))
         && matches_name(&filter.unique_key, task.original_unique_key())
         && matches_name(&filter.current_state, &task.current_state)
+        && (filter.stage.is_empty() || *filter.stage == **task.row_stage(is_archived))
         && matches_name(&filter.worker, &task.worker)
         && matches_name(&filter.run, &task.extras.run)
         && matches_time(

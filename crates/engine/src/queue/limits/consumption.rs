@@ -70,8 +70,9 @@ pub(crate) fn charge_attempt_end(
         if is_unstarted {
             changes = refund_claim(view, before)?;
         }
-        let has_succeeded =
-            matches!(change, Change::Complete { .. }) || after.last_attempt_suspended();
+        let has_succeeded = matches!(change, Change::Complete { .. })
+            || after.last_attempt_suspended()
+            || view.has(version::STAGES) && before.is_moved_on(after);
         let used = |unit: &str| match is_unstarted {
             true => Some(0),
             false => reported_usage(after, unit, has_succeeded),

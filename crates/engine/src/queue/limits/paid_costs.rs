@@ -46,6 +46,17 @@ pub(crate) fn set_aside(view: &impl View, task: &mut Task, totals: &mut StepTota
     });
 }
 
+/// Ends the reports of a handler whose steps are deleted, so that the next handler is charged like a new task's.
+pub(crate) fn settle(task: &mut Task) {
+    task.extras.edit(|extras| {
+        if let (Some(costs), Some(charged)) = (&mut extras.costs, &mut extras.charged_costs) {
+            for unit in take(&mut charged.reported) {
+                costs.used.entry(unit).or_default();
+            }
+        }
+    });
+}
+
 fn is_only_in_quotas(view: &impl View, task: &Task, unit: &str) -> bool {
     let limits = applicable_limits(view, task).map(|(limit, _)| limit);
     let mut limits = limits.filter(|limit| limit.kept.unit == unit).peekable();

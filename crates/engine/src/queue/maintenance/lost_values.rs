@@ -13,7 +13,7 @@ use crate::queue::base::expiry_index::find_footprint;
 use crate::queue::base::step::amend;
 use crate::queue::base::{document, interned_names};
 use crate::queue::rules::release::with_error;
-use crate::queue::rules::transition;
+use crate::queue::rules::{stage, transition};
 use crate::queue::workflows::results;
 use crate::queue::{Outcome, cascade, steps};
 use crate::store::reserved::{DATA_LOSS, ENDED_STEPS, SEPARATOR};
@@ -238,7 +238,7 @@ fn to_dead(view: &impl View, before: &Task, value: &LostValue) -> Task {
             .iter_mut()
             .for_each(|steps| (steps.suspended_attempt, steps.missing) = (0, 0));
     });
-    let after = Task {
+    let mut after = Task {
         current_state: dead,
         auto_target_state: back.clone(),
         timeout_s: 0,
@@ -256,6 +256,7 @@ fn to_dead(view: &impl View, before: &Task, value: &LostValue) -> Task {
         extras,
         ..before.clone()
     };
+    stage::record_death(view, before, &mut after);
     let remedy = if has_lost_payload {
         "; the task cannot be retried until it has a new payload"
     } else {

@@ -42,6 +42,7 @@ pub(crate) fn step(view: &impl View, now: Now, purge: &PurgeDead) -> Result<Step
         }
         budget.charge_steps(&before);
         let after = to_archived(
+            view,
             now,
             &before,
             TransitionKind::Canceled,

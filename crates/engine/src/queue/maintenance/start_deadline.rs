@@ -35,16 +35,22 @@ pub(crate) fn expire_due(
                 before,
                 after: Arc::new(after),
             },
-            None => expire(now, before),
+            None => expire(view, now, before),
         });
     }
     Ok((changes, more))
 }
 
 /// Returns the change that archives a task as expired.
-pub(crate) fn expire(now: Now, before: Arc<Task>) -> Change {
+pub(crate) fn expire(view: &impl View, now: Now, before: Arc<Task>) -> Change {
     let state = interned_names::expired();
-    let after = Arc::new(to_archived(now, &before, TransitionKind::Expired, state));
+    let after = Arc::new(to_archived(
+        view,
+        now,
+        &before,
+        TransitionKind::Expired,
+        state,
+    ));
     Change::Cancel { before, after }
 }
 

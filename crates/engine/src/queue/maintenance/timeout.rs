@@ -116,7 +116,7 @@ fn timeout_changes(
                 .live_rows()
                 .1
                 .and_then(|after| match start_deadline::is_expired(after, now) {
-                    true => Some(start_deadline::expire(now, after.clone())),
+                    true => Some(start_deadline::expire(view, now, after.clone())),
                     false => late_cancellation::cancel_after_expiry(view, after),
                 });
         return [change].into_iter().chain(end).collect();

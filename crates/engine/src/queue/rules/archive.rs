@@ -1,12 +1,19 @@
 //! Builds the archived row of a task that has ended.
 
-use super::transition;
+use super::{stage, transition};
 use crate::now::Now;
+use crate::store::View;
 use crate::store::rows::{CachedHash, HashedBytes, Name, Task, TransitionKind};
 
 /// Returns the task in its final state, without its payload and stack trace. All other fields are kept.
-pub(crate) fn to_archived(now: Now, before: &Task, kind: TransitionKind, state: Name) -> Task {
-    Task {
+pub(crate) fn to_archived(
+    view: &impl View,
+    now: Now,
+    before: &Task,
+    kind: TransitionKind,
+    state: Name,
+) -> Task {
+    let mut after = Task {
         current_state: state.clone(),
         auto_target_state: state,
         update_time_ns: now.wall_ns,
@@ -36,5 +43,7 @@ pub(crate) fn to_archived(now: Now, before: &Task, kind: TransitionKind, state: 
         is_delayed: false,
         known_hash: CachedHash::default(),
         ..*before
-    }
+    };
+    stage::record_end(view, before, &mut after);
+    after
 }

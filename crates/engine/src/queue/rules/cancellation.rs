@@ -47,6 +47,7 @@ pub(crate) fn cancel(
 
     let now = view.header().now;
     let mut after = to_archived(
+        view,
         now,
         &before,
         TransitionKind::Canceled,

@@ -14,6 +14,7 @@ pub mod release;
 pub(super) mod requeue;
 pub mod return_state;
 pub(crate) mod skipped;
+pub(crate) mod stage;
 pub(super) mod stored_outcome;
 pub(crate) mod suspects;
 pub mod time_limit;

@@ -2,7 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{backoff, return_state, transition};
+use super::{backoff, return_state, stage, transition};
 use crate::now::Now;
 use crate::queue::base::interned_names;
 use crate::queue::limits::consumption;
@@ -122,7 +122,7 @@ pub(crate) fn to_released_by(
         wall_ns: now.wall_ns.saturating_add(wait_ns),
         steady_ns: now.steady_ns.saturating_add(wait_ns),
     });
-    Task {
+    let mut after = Task {
         current_state,
         auto_target_state,
         timeout_s: 0,
@@ -144,7 +144,14 @@ pub(crate) fn to_released_by(
         worker: before.worker.clone(),
         known_hash: CachedHash::default(),
         ..*before
+    };
+    stage::record_death(view, before, &mut after);
+    return_state::record_displacement(view, before, &mut after);
+    if after.is_delayed && later.is_some() && view.has(version::STAGES) {
+        let end_ns = after.not_before_ns;
+        after.extras.edit(|extras| extras.backoff_end_ns = end_ns);
     }
+    after
 }
 
 /// Returns the row after a lease whose handler never began. The attempt costs nothing, and the task can still expire.

@@ -1,6 +1,6 @@
 //! Builds the row of a task that is requeued.
 
-use super::{return_state, transition};
+use super::{return_state, stage, transition};
 use crate::now::Now;
 use crate::proto::durable;
 use crate::queue::base::interned_names;
@@ -71,6 +71,7 @@ pub(crate) fn to_requeued(
     };
     after.reset_failures();
     return_state::keep(view, before, &mut after);
+    stage::record_death(view, before, &mut after);
     Some(after)
 }
 

@@ -3,22 +3,22 @@
 //! A claim swaps the task's states, so `auto_target_state` is the return state of a running or dead task. Clients see that
 //! field, and some calls put `dead` or `dead-working` into it. The row then keeps the return state separately.
 //!
-//! Versions before 9 overwrote it instead. The return state of their rows comes from the history.
+//! Versions before 9 overwrote it instead. The return state of their rows comes from the history, as do the roles of the
+//! states before a task's last claim.
 
 use crate::queue::base::interned_names::is_default_target_state;
 use crate::store::View;
-use crate::store::rows::{DEAD, Name, Task, TransitionKind};
+use crate::store::rows::{DEAD, DEFAULT_STATES, Name, States, Task, TransitionKind};
 use crate::version;
-
-/// The state in which a task waits, and the state that a claim moves it to.
-pub type States = (Name, Name);
 
 /// The state that a task enters when its lease or its timeout ends.
 pub(crate) fn after_timeout(view: &impl View, task: &Task) -> Name {
     let is_overwritten = is_default_target_state(&task.current_state, &task.auto_target_state)
         && task.is_in_flight()
         && view.has(version::RETURN_STATES);
-    let stage = is_overwritten.then(|| Trace::of(task).stage).flatten();
+    let stage = is_overwritten
+        .then(|| Trace::of(view, task).stage)
+        .flatten();
     stage.map_or_else(|| task.auto_target_state.clone(), Name::from)
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn expected(view: &impl View, task: &Task) -> Option<States> {
     if let Some(saved) = &task.extras.return_states {
         return Some(States::clone(saved));
     }
-    let trace = Trace::of(task);
+    let trace = Trace::of(view, task);
     let named = Some(&**back).filter(|back| !is_dead_letter_state(back));
     let stage = named.filter(|back| !trace.is_working_state(back));
     Some(trace.states_in(stage.or(trace.stage).or(named)?))
@@ -54,14 +54,32 @@ pub fn displaced(view: &(impl View + ?Sized), task: &Task) -> Option<Displaced> 
     if task.is_in_flight() || task.is_dead() || !view.has(version::RETURN_STATES) {
         return None;
     }
-    let trace = Trace::of(task);
-    let stage = trace.stage.filter(|stage| **stage != *task.current_state)?;
+    let trace = Trace::of(view, task);
+    let stage = trace.stage.filter(|stage| **stage != *task.current_state);
     let saved = task.extras.return_states.as_deref().cloned();
-    let states = saved.unwrap_or_else(|| trace.states_in(stage));
+    let (states, is_timed_out) = match (stage, saved) {
+        (Some(_), Some(saved)) => (saved, trace.is_timed_out),
+        (Some(stage), None) => (trace.states_in(stage), trace.is_timed_out),
+        (None, Some(saved)) if task.history.dropped() > 0 && view.has(version::STAGES) => {
+            (saved, true)
+        }
+        (None, _) => return None,
+    };
     (states.0 != task.current_state).then_some(Displaced {
         states,
-        is_timed_out: trace.is_timed_out,
+        is_timed_out,
     })
+}
+
+/// Stores the states of a task that its timeout has just moved while it waited, because its history may lose them.
+pub(crate) fn record_displacement(view: &impl View, before: &Task, after: &mut Task) {
+    if !before.is_in_flight()
+        && view.has(version::STAGES)
+        && let Some(displaced) = displaced(view, after)
+    {
+        let states = Some(Box::new(displaced.states));
+        after.extras.edit(|extras| extras.return_states = states);
+    }
 }
 
 /// Keeps the return state through a claim, update or requeue that has named no other.
@@ -105,7 +123,7 @@ pub(crate) fn apply_to_update(
     let is_informed = !state.is_empty() || attempt > 0 && before.is_in_flight();
     if !is_informed
         && view.has(version::RETURN_STATES)
-        && rests_in_working_state(view, before, after)
+        && rests_in_working_state(view, before, after, attempt)
     {
         if attempt == 0 {
             return Err(AmbiguousUpdate);
@@ -118,10 +136,16 @@ pub(crate) fn apply_to_update(
     Ok(())
 }
 
-fn rests_in_working_state(view: &impl View, before: &Task, after: &Task) -> bool {
-    after.current_state != before.current_state
+fn rests_in_working_state(view: &impl View, before: &Task, after: &Task, attempt: i64) -> bool {
+    let state = &after.current_state;
+    // An attempt can only mean its own working state.
+    let is_working_state = || match attempt > 0 && view.has(version::STAGES) {
+        true => before.last_working_state() == Some(state) && **state != *DEAD,
+        false => Trace::of(view, before).is_working_state(state),
+    };
+    *state != before.current_state
         && after.timeout_s == 0
-        && Trace::of(before).is_working_state(&after.current_state)
+        && is_working_state()
         && expected(view, before).is_none_or(|(stage, _)| stage != after.current_state)
 }
 
@@ -143,7 +167,7 @@ struct Trace<'a> {
 }
 
 impl<'a> Trace<'a> {
-    fn of(task: &'a Task) -> Self {
+    fn of(view: &(impl View + ?Sized), task: &'a Task) -> Self {
         use TransitionKind::{Canceling, Claimed, Requeued, TimedOut, Updated};
         let mut state = &*task.current_state;
         let moves = task.history.newest_first();
@@ -154,7 +178,11 @@ impl<'a> Trace<'a> {
         // Many checkpoints push their claim out of the history.
         let first = moves.last().map(|(first, _)| first);
         let mut is_held = first.is_some_and(|first| first.attempt > 0 && first.kind != Claimed);
+        if state == DEAD && task.history.dropped() > 0 && view.has(version::STAGES) {
+            task.stored_stage().inspect(|stage| trace.wait_in(stage));
+        }
         match is_held {
+            true if view.has(version::STAGES) => is_held = trace.resume(task, state),
             true => trace.claim(state.strip_suffix("-working").unwrap_or(DEAD), state),
             false => trace.wait_in(state),
         }
@@ -174,6 +202,27 @@ impl<'a> Trace<'a> {
             is_held = one.kind == Claimed;
         }
         trace
+    }
+
+    /// Begins in the oldest state of a truncated history, and returns whether a worker may have held the task there.
+    fn resume(&mut self, task: &'a Task, oldest: &'a str) -> bool {
+        let mut kinds = task.history.newest_first().map(|one| one.kind);
+        let has_claim = kinds.any(|kind| kind == TransitionKind::Claimed);
+        match task.extras.claimed_states.as_deref() {
+            Some((stage, working)) if !has_claim => {
+                self.claim(stage, working);
+                if **working != *oldest {
+                    self.wait_in(oldest);
+                }
+                return **working == *oldest;
+            }
+            None => self.held_in.push(&DEFAULT_STATES.1),
+            Some(_) => {}
+        }
+        if let Some(stage) = oldest.strip_suffix("-working") {
+            self.claim(stage, oldest);
+        }
+        true
     }
 
     fn wait_in(&mut self, state: &'a str) {

@@ -387,6 +387,7 @@ fn cancel_superseded(view: &impl View, before: Arc<Task>, newer: Uuid) -> Change
         why.truncate(why.floor_char_boundary(MAX_ERROR_BYTES));
     }
     let after = to_archived(
+        view,
         now,
         &before,
         TransitionKind::Canceled,

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-
 use super::{children, inbox, published, rows};
-use crate::proto::durable::{EndedSteps, Publisher, Retention};
+use crate::proto::durable::EndedSteps;
 use crate::queue::base::document;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::rules::cancellation::{self, CancelOptions};
@@ -38,17 +36,7 @@ pub(crate) fn ended_by(change: &Change) -> Option<EndedSteps> {
         inbox: state.map_or(0, |state| state.inbox.id),
         messages: state.map_or(0, |state| state.inbox.count()),
         kept_key: kept_payloads::row_key(after).map_or_else(String::new, |key| key.to_string()),
-        publisher: state
-            .and_then(|state| state.retention)
-            .map(|(kept_ns, most_bytes)| Publisher {
-                uuid: Bytes::copy_from_slice(after.uuid.as_bytes()),
-                queue: after.queue.to_string(),
-                unique_key: after.extras.unique_key.to_string(),
-                retention: Some(Retention {
-                    kept_ns,
-                    most_bytes,
-                }),
-            }),
+        publisher: published::publisher_of(after),
     })
 }
 

@@ -83,10 +83,7 @@ pub(crate) fn pass_on(
     let mut state = ended.extras.step_state.clone().unwrap_or_default();
     let mut signals = list_signals(view, ended)?;
     let had_signals = !signals.is_empty();
-    signals.retain(|signal| match read {
-        Some(read) => read.names.iter().all(|name| **name != *signal.name),
-        None => signal.attempt == ended.attempt && !signal.details.was_awaited,
-    });
+    signals.retain(|signal| is_unread(signal, ended.attempt, read));
 
     let mut changes = Vec::new();
     if let Some(heir) = heir {
@@ -103,6 +100,14 @@ pub(crate) fn pass_on(
         ended.extras = ended.extras.with(|extras| extras.step_state = Some(state));
     }
     Ok(changes)
+}
+
+/// Whether the handler that ended with this attempt has left a signal unread.
+pub(super) fn is_unread(signal: &StepValue, attempt: i64, read: Option<&ReadSignals>) -> bool {
+    match read {
+        Some(read) => read.names.iter().all(|name| **name != *signal.name),
+        None => signal.attempt == attempt && !signal.details.was_awaited,
+    }
 }
 
 /// Returns a dead task with unread messages whose unique key a change takes away.

@@ -5,6 +5,7 @@
 //! holds no lease, is invisible to claims and autoscaling, and keeps its unique key and its place in an ordering key.
 
 pub(super) mod children;
+pub(super) mod clear;
 pub(super) mod discard;
 pub(super) mod editor;
 pub(super) mod failures;

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::editor::StepEditor;
 use super::{MAX_NAMES, rows};
 use crate::now::Now;
-use crate::proto::durable::{Publisher, SaveStep};
+use crate::proto::durable::{Publisher, Retention, SaveStep};
 use crate::queue::TaskRow;
 use crate::queue::base::lookup;
 use crate::queue::rules::unique_keys::named_task;
@@ -71,7 +71,21 @@ pub(super) fn save_reply(
     Ok(())
 }
 
-/// Returns the changes that keep the published values of an archived task.
+/// How a task's published values are kept, if it has published any.
+pub(super) fn publisher_of(task: &Task) -> Option<Publisher> {
+    let (kept_ns, most_bytes) = task.extras.step_state.as_ref()?.retention?;
+    Some(Publisher {
+        uuid: Bytes::copy_from_slice(task.uuid.as_bytes()),
+        queue: task.queue.to_string(),
+        unique_key: task.extras.unique_key.to_string(),
+        retention: Some(Retention {
+            kept_ns,
+            most_bytes,
+        }),
+    })
+}
+
+/// Returns the changes that keep the published values of a task whose steps are deleted.
 pub(super) fn retain(
     view: &impl View,
     publisher: &Publisher,
@@ -168,6 +182,11 @@ impl ValueQuery {
             }
             (None, Some(TaskRow::Live(task))) => {
                 found = self.saved(view, task)?;
+                // An earlier stage may have published it.
+                if found.is_empty() {
+                    found = self.retained(view, now, uuid)?;
+                    found.retain(|value| value.seq == task.seq);
+                }
                 // A continued task may not have published its own state yet.
                 if found.is_empty() && !self.unique_key.is_empty() {
                     let previous = self

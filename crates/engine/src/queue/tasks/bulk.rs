@@ -18,7 +18,7 @@ use crate::queue::limits::byte_limit;
 use crate::queue::maintenance::{delayed, lost_values};
 use crate::queue::rules::cancellation::{self, CancelOptions};
 use crate::queue::rules::{
-    declined, late_cancellation, notices, return_state, transition, unique_keys,
+    declined, late_cancellation, notices, return_state, stage, transition, unique_keys,
 };
 use crate::queue::steps::children::ChildOperation;
 use crate::queue::steps::recovery;
@@ -297,6 +297,8 @@ fn plan_change(
                 found.skip(SkipReason::LateCheckpoint);
                 return Ok(Ok(None));
             }
+            stage::record_death(view, before, &mut after);
+            let after = stage::apply_to_update(view, now, before, after);
             let after = declined::reset_if_corrected(before, after, now);
             let after = relocate(view, now, change, after, found)?;
             after.inspect_err(|reason| found.skip(*reason)).ok()
@@ -405,6 +407,13 @@ fn to_updated(view: &impl View, now: Now, change: &durable::Change, before: &Tas
         auto_target_state,
         timeout_s,
         given_timeout_s,
+        // It takes precedence in every claim, so the new timeout would have no effect.
+        claim_timeout_s: match change.timeout_s.map_or(0, |number| number.value) {
+            new @ 1.. if before.claim_timeout_s > 0 && view.has(version::BULK_CLAIM_TIMEOUTS) => {
+                new
+            }
+            _ => before.claim_timeout_s,
+        },
         priority: change
             .priority
             .map_or(before.priority, |number| number.value),

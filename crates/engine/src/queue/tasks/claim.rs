@@ -12,7 +12,7 @@ use crate::queue::limits::fair_queues::{self, Selection};
 use crate::queue::limits::queue_weights::QueueWeights;
 use crate::queue::limits::{consumption, oversized, queue_limits};
 use crate::queue::maintenance::start_deadline;
-use crate::queue::rules::{declined, return_state, skipped, suspects, transition};
+use crate::queue::rules::{declined, return_state, skipped, stage, suspects, transition};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{CachedHash, Name, SharedExtras, Task};
 use crate::store::{Change, StoreError, View, ViewMut};
@@ -43,6 +43,7 @@ impl Lease {
         let (before, end_of_delay) = declined::end_delay(task);
         let mut after = to_claimed(view, now, claim, &before);
         return_state::keep(view, &before, &mut after);
+        stage::record_claim(view, &before, &mut after);
         Self {
             before,
             after: Arc::new(after),

@@ -122,7 +122,7 @@ fn archive(
         true => (TransitionKind::Canceled, interned_names::canceled()),
         false => (TransitionKind::Completed, interned_names::completed()),
     };
-    let mut after = to_archived(now, before, kind, state);
+    let mut after = to_archived(view, now, before, kind, state);
     reports::end_attempt(&mut after, complete.target.as_ref());
     if view.has(version::LIMITS) {
         after.extras =

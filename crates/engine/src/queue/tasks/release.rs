@@ -37,7 +37,7 @@ pub(crate) fn step(view: &impl View, now: Now, release: Release) -> Result<Step,
 
     let after = Arc::new(after);
     let end = match is_expired {
-        true => Some(start_deadline::expire(now, after.clone())),
+        true => Some(start_deadline::expire(view, now, after.clone())),
         false if release.has_begun => None,
         false => late_cancellation::cancel(view, &after),
     };

@@ -8,11 +8,15 @@ use crate::queue::base::lookup::{Lookup, find_unsuspended};
 use crate::queue::base::step::{Step, reject};
 use crate::queue::base::{interned_names, payloads};
 use crate::queue::handlers::reports;
+use crate::queue::limits::consumption;
 use crate::queue::maintenance::{delayed, lost_values};
-use crate::queue::rules::{declined, return_state, transition, unique_keys};
+use crate::queue::rules::cancellation::{self, CancelOptions};
+use crate::queue::rules::{declined, return_state, stage, transition, unique_keys};
+use crate::queue::steps::clear;
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::{CachedHash, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
+use crate::version;
 
 pub(crate) fn step(view: &impl View, now: Now, update: Update) -> Result<Step, StoreError> {
     let before = match find_unsuspended(view, update.target.as_ref())? {
@@ -20,38 +24,67 @@ pub(crate) fn step(view: &impl View, now: Now, update: Update) -> Result<Step, S
         Lookup::Nothing => return Ok((Outcome::Task(None), Vec::new())),
         Lookup::Refused(refusal) => return Ok(reject(refusal)),
     };
-    let (target, as_original) = (
-        update.target.clone().unwrap_or_default(),
-        update.as_original,
-    );
+    let target = update.target.clone().unwrap_or_default();
     let mut after =
-        declined::reset_if_corrected(&before, to_updated(view, now, update, &before), now);
+        declined::reset_if_corrected(&before, to_updated(view, now, &update, &before), now);
     reports::end_attempt(
         &mut after,
         Some(&target).filter(|_| before.reports_handler()),
     );
     let mut after = lost_values::keep_dead_without_payload(&before, after);
-    let selected = (&*target.current_state, target.attempt);
-    if !as_original && return_state::apply_to_update(view, &before, &mut after, selected).is_err() {
-        let (uuid, state) = (after.uuid, after.current_state);
-        return Ok(reject(Rejection::LateCheckpoint { uuid, state }));
+    stage::record_death(view, &before, &mut after);
+    if !update.as_original {
+        let selected = (&*target.current_state, target.attempt);
+        if return_state::apply_to_update(view, &before, &mut after, selected).is_err() {
+            let (uuid, state) = (after.uuid, after.current_state);
+            return Ok(reject(Rejection::LateCheckpoint { uuid, state }));
+        }
+        after = stage::apply_to_update(view, now, &before, after);
     }
     let (uuid, unique_key) = (after.uuid, after.extras.lost_key.clone());
-    let after = match unique_keys::reclaim_key(view, after, &mut Vec::new())? {
-        Ok(after) => Arc::new(after),
-        Err(holder) => {
-            return Ok(reject(Rejection::KeyTaken {
-                uuid,
-                unique_key,
-                holder,
-            }));
-        }
-    };
-    let outcome = Outcome::Task(Some(TaskRow::Live(after.clone())));
-    Ok((outcome, vec![Change::Replace { before, after }]))
+    match unique_keys::reclaim_key(view, after, &mut Vec::new())? {
+        Ok(after) => hand_over(view, update, before, after),
+        Err(holder) => Ok(reject(Rejection::KeyTaken {
+            uuid,
+            unique_key,
+            holder,
+        })),
+    }
 }
 
-fn to_updated(view: &impl View, now: Now, update: Update, before: &Task) -> Task {
+/// Records the update, with the costs and the steps of an attempt that it ends.
+fn hand_over(
+    view: &impl View,
+    update: Update,
+    before: Arc<Task>,
+    mut after: Task,
+) -> Result<Step, StoreError> {
+    let ends_lease = before.is_in_flight() && !after.is_in_flight() && view.has(version::STAGES);
+    let ends_stage = ends_lease && !after.is_dead() || stage::is_move(view, &before, &after);
+    let clears_steps = update.clear_steps && ends_stage && after.extras.steps.is_some();
+    if ends_lease {
+        after.extras = consumption::with_used_costs(&after.extras, update.used);
+    }
+    let mut changes = Vec::new();
+    if clears_steps {
+        (after, changes) = clear::clear(view, after, update.read_signals.as_ref())?;
+    }
+
+    let after = Arc::new(after);
+    // The handler for which the cancellation was postponed has ended, and later stages must not run.
+    let is_canceled = clears_steps && after.extras.cancellation.is_requested;
+    let cancel = || cancellation::cancel(view, after.clone(), CancelOptions::default());
+    let end = is_canceled.then(cancel).flatten();
+    let row = match &end {
+        Some(Change::Cancel { after, .. }) => TaskRow::Archived(after.clone()),
+        _ => TaskRow::Live(after.clone()),
+    };
+    changes.push(Change::Replace { before, after });
+    changes.extend(end);
+    Ok((Outcome::Task(Some(row)), changes))
+}
+
+fn to_updated(view: &impl View, now: Now, update: &Update, before: &Task) -> Task {
     let known = [&before.current_state, &before.auto_target_state];
     let state = |name: &str| interned_names::state(view.counts(), &before.queue, &known, name);
     let payload = match update.payload.is_empty() {

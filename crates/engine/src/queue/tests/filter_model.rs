@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::model::{Entry, Event, HistoryItem, Model};
 use super::model_types::{ModelResponse, Row};
 use crate::proto::durable::bulk::Act;
-use crate::proto::durable::{Bulk, Filter, Requeue};
+use crate::proto::durable::{Bulk, Filter};
 
 impl Model {
     /// The live or archived tasks that match a filter, in the order of their uuids.
@@ -115,7 +115,7 @@ impl Model {
             }
             matched += 1;
             if !self.tasks[at].row.is_held() || bulk.include_in_flight {
-                changed += u64::from(self.bulk_one(at, bulk.act.as_ref().unwrap(), &filter));
+                changed += u64::from(self.bulk_one(at, bulk.act.as_ref().unwrap()));
             }
         }
         // A step that stops at its limit doesn't check whether more tasks follow.
@@ -139,27 +139,30 @@ impl Model {
         died_in.map(|moment| moment.2.clone())
     }
 
-    /// From version 9, names the states of a requeue that names none; `None` if it doesn't apply.
-    fn resolve_requeue(&self, at: usize, requeue: &Requeue, filter: &Filter) -> Option<Requeue> {
-        let (row, roles) = (&self.tasks[at].row, &self.tasks[at].roles);
-        let names_task = !filter.uuids.is_empty() || !filter.current_state.is_empty();
-        let (new_state, auto_target_state) = match () {
-            () if self.version < 9 || !requeue.new_state.is_empty() => {
-                return Some(requeue.clone());
-            }
-            () if row.is_held() => (roles.return_state(row), row.state.clone()),
-            () if row.is_dead() => roles.expected(row)?,
-            () => roles.displaced(row).filter(|_| names_task)?,
+    /// The documented effects of an update's new state.
+    pub fn finish_update(&self, at: usize, before: &Row, row: &mut Row) {
+        if self.version >= 9 && row.is_held() && row.is_for_workers() {
+            row.target = before.target.clone();
+        }
+        let entry = &self.tasks[at];
+        let stage = match before.is_held() || before.is_dead() {
+            true => &entry.stage,
+            false => &before.state,
         };
-        Some(Requeue {
-            new_state,
-            auto_target_state,
-            ..Requeue::default()
-        })
+        let is_working = entry.claimed == Some((stage.clone(), row.state.clone()));
+        let is_move = ![stage, &before.state, "dead"].contains(&&*row.state) && !is_working;
+        if self.version >= 10 && (is_move || before.is_held() && row.is_dead()) {
+            row.error.clear();
+            // In these logs, only the end of an attempt delays a task that has been claimed.
+            if row.delayed && row.attempt > 0 && row.behind.is_none() && !row.is_held_back() {
+                (row.delayed, row.not_before) = (false, self.clock);
+                row.timed_from = [self.clock, self.steady];
+            }
+        }
     }
 
     /// Applies the operation to a task; returns whether it changed it.
-    pub fn bulk_one(&mut self, at: usize, act: &Act, filter: &Filter) -> bool {
+    pub fn bulk_one(&mut self, at: usize, act: &Act) -> bool {
         let before = self.tasks[at].row.clone();
         let died_in = self.died_in(at);
         let mut row = before.clone();
@@ -170,8 +173,7 @@ impl Model {
             }
             Act::Requeue(_) if row.behind.is_some() || row.is_held_back() => return false,
             Act::Requeue(requeue) => {
-                let requeue = self.resolve_requeue(at, requeue, filter);
-                if !requeue.is_some_and(|requeue| row.requeue(&requeue, died_in)) {
+                if !row.requeue(requeue, died_in) {
                     return false;
                 }
                 row.touch(self.clock, self.steady);
@@ -201,18 +203,14 @@ impl Model {
                     row.timeout = if waits { 0 } else { timeout.value.max(0) };
                     if timeout.value > 0 {
                         row.given = timeout.value;
+                        if self.version >= 10 && row.claim_timeout > 0 {
+                            row.claim_timeout = timeout.value;
+                        }
                     }
                     row.touch(self.clock, self.steady);
                 }
                 row.bury(self.version, &before.state);
-                let selected = (&*filter.current_state, filter.attempt);
-                if self.version >= 9
-                    && !self.tasks[at]
-                        .roles
-                        .admit_update(&before, &mut row, selected)
-                {
-                    return false;
-                }
+                self.finish_update(at, &before, &mut row);
             }
         }
         if let Err(holder) = self.take_key_back(&mut row) {

@@ -9,7 +9,6 @@ use uuid::Uuid;
 
 use super::model_types::{ModelResponse, Row};
 use super::queue_settings_model::Limits;
-use super::return_states::model::StateRoles;
 use super::versioned_features_model::{Holder, RunSums};
 use crate::now::Now;
 use crate::proto::durable::command::Kind;
@@ -53,6 +52,8 @@ pub struct RecordedEvent {
     pub after: Row,
     /// Whether the cluster counts first failures.
     pub counts_first: bool,
+    /// Whether it counts as a move to another stage.
+    pub is_move: bool,
 }
 
 /// A transition: time, kind, from, to, worker, attempt.
@@ -68,7 +69,9 @@ pub struct Entry {
     pub archived: Option<(u64, i64)>,
     /// The tasks that it waits for.
     pub parts: Vec<Uuid>,
-    pub roles: StateRoles,
+    /// The states of its last claim from a state other than `dead`, and the stage in which it last stopped waiting.
+    pub claimed: Option<(String, String)>,
+    pub stage: String,
 }
 
 /// The response stored for an idempotency key and request.
@@ -170,6 +173,7 @@ impl Model {
 
     pub fn happened(&mut self, what: Event, since: i64, before: &Row, after: &Row) {
         self.happened.push(RecordedEvent {
+            is_move: false,
             at: self.clock,
             what,
             since: since.max(before.not_before),
@@ -288,7 +292,12 @@ impl Model {
             entry.row.attempt,
         );
         let after = entry.row.clone();
-        entry.roles.note(what, before, &after);
+        if !before.is_held() && !before.is_dead() {
+            entry.stage = before.state.clone();
+        }
+        if what == "claimed" {
+            entry.claimed = Some((entry.stage.clone(), after.state.clone()));
+        }
         let moved = |moment: &&HistoryItem| moment.1 != "updated" || moment.2 != moment.3;
         let since = entry.history.iter().rev().find(moved).unwrap().0;
         entry.history.push(moment);
@@ -302,6 +311,11 @@ impl Model {
             _ => Event::Updated,
         };
         self.happened(event, since, before, &after);
+        let has_left = before.is_held() && !after.is_held() && !after.is_dead();
+        self.happened.last_mut().unwrap().is_move = self.version >= 10
+            && what == "updated"
+            && has_left
+            && self.tasks[at].stage != after.state;
     }
 
     /// Like `note`, for the worker that holds the task, if any.
@@ -412,7 +426,8 @@ impl Model {
             request: submit.client_uuid.then(|| submit.clone()),
             archived: None,
             parts,
-            roles: StateRoles::new(&row.state),
+            claimed: None,
+            stage: String::new(),
         });
         ModelResponse::Task(Some(row))
     }
@@ -639,15 +654,7 @@ impl Model {
             row.payload = update.payload.to_vec();
         }
         row.bury(self.version, &before.state);
-        let target = update.target.as_ref().unwrap();
-        let selected = (&*target.current_state, target.attempt);
-        if self.version >= 9
-            && !self.tasks[at]
-                .roles
-                .admit_update(&before, &mut row, selected)
-        {
-            return ModelResponse::Late(row.uuid, row.state);
-        }
+        self.finish_update(at, &before, &mut row);
         if let Err(holder) = self.take_key_back(&mut row) {
             return ModelResponse::KeyTaken(row.uuid, row.lost_key, holder);
         }

@@ -301,6 +301,7 @@ pub fn update() -> impl Strategy<Value = Update> {
             timeout_s,
             priority,
             payload,
+            ..Update::default()
         }
     })
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::model::Model;
 use super::random_log::{Operation, SubmitSpec, TargetSpec};
 use super::{bytes_of, uuid_of};
+use crate::proto::durable::bulk::Act;
 use crate::proto::durable::command::Kind;
 use crate::proto::durable::{
     Bulk, BulkCursor, Cancel, Complete, CompleteTasks, Deadline, DeleteSchedule, Extend, Fail,
@@ -30,7 +31,15 @@ impl Resolver {
             Operation::Submit(draft) => Kind::Submit(self.submit(model, draft)),
             Operation::Claim(claim) => Kind::Claim(claim),
             Operation::Update(aim, update) => {
-                let target = Some(target(model, aim));
+                let mut target = target(model, aim);
+                let mut rows = model.tasks.iter().map(|entry| &entry.row);
+                if let Some(row) = rows.rfind(|row| bytes_of(row.uuid) == target.uuid)
+                    && target.current_state.is_empty()
+                    && infers_states(model)
+                {
+                    target.current_state = row.state.clone();
+                }
+                let target = Some(target);
                 Kind::Update(Update { target, ..update })
             }
             Operation::Complete(aim, next, further) => {
@@ -124,7 +133,7 @@ impl Resolver {
             }),
             Operation::Bulk(bulk, resume) => Kind::Bulk(Bulk {
                 after: self.bulk.clone().filter(|_| resume),
-                ..bulk
+                ..name_states(model, bulk)
             }),
             Operation::Set(set) => Kind::SetQueue(set),
             Operation::Regroup(regroup) => Kind::Regroup(regroup),
@@ -283,4 +292,26 @@ pub fn target(model: &Model, aim: TargetSpec) -> Target {
         attempt: aim.attempt.map_or(0, |shift| row.attempt + shift),
         ..Target::default()
     }
+}
+
+/// From version 9, the server infers the states that a call leaves open. A model would only repeat those rules, so calls
+/// here name their states, and `return_states` tests the others.
+fn infers_states(model: &Model) -> bool {
+    model.version >= 9
+}
+
+fn name_states(model: &Model, mut bulk: Bulk) -> Bulk {
+    let filter = bulk.filter.get_or_insert_default();
+    match bulk.act.as_mut().filter(|_| infers_states(model)) {
+        Some(Act::Requeue(requeue)) if requeue.new_state.is_empty() => {
+            (requeue.new_state, requeue.auto_target_state) = ("a".into(), "b".into());
+        }
+        Some(Act::Change(change))
+            if !change.new_state.is_empty() && filter.current_state.is_empty() =>
+        {
+            filter.current_state = "a".into();
+        }
+        _ => {}
+    }
+    bulk
 }

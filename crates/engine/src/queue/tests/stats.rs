@@ -30,7 +30,9 @@ impl Recount {
             before,
             after,
             counts_first,
+            is_move,
         } = happened;
+        self.totals.moved += u64::from(*is_move);
         let held = before.held_since > 0;
         let begins = (before.failures, after.failures) == (0, 1);
         let first_failed = u64::from(begins && *counts_first);
@@ -270,6 +272,7 @@ fn print_more(output: &mut String, has_more: bool) -> Result {
 pub fn print_totals(totals: &EventTotals) -> String {
     let numbers = [
         ("submitted", totals.submitted),
+        ("moved", totals.moved),
         ("claimed", totals.claimed),
         ("completed", totals.completed),
         ("canceled", totals.canceled),

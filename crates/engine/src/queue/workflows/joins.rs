@@ -17,7 +17,7 @@ use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::{interned_names, lookup};
 use crate::queue::rules::archive::to_archived;
 use crate::queue::rules::release::with_error;
-use crate::queue::rules::transition;
+use crate::queue::rules::{stage, transition};
 use crate::store::rows::{IfPartFails, Join, Link, LinkDirection, LinkKey, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
 
@@ -116,10 +116,16 @@ fn evaluate_links(
             after.is_over = fate.is_finished(join.if_part_fails);
             match (&fate, join.if_part_fails) {
                 (PartStatus::Dead | PartStatus::Ended, IfPartFails::Cancel) => {
-                    changes.push(cancel_join(now, task.clone(), row.as_ref(), part));
+                    changes.push(cancel_join(view, now, task.clone(), row.as_ref(), part));
                 }
                 (PartStatus::Ended, IfPartFails::Wait) => {
-                    changes.push(dead_letter_join(now, task.clone(), row.as_ref(), part));
+                    changes.push(dead_letter_join(
+                        view,
+                        now,
+                        task.clone(),
+                        row.as_ref(),
+                        part,
+                    ));
                 }
                 _ if after.is_over != before.is_over => {
                     let left = match after.is_over {
@@ -197,8 +203,15 @@ fn describe_part_failure(row: Option<&TaskRow>, part: Uuid) -> String {
     reason
 }
 
-fn cancel_join(now: Now, before: Arc<Task>, row: Option<&TaskRow>, part: Uuid) -> Change {
+fn cancel_join(
+    view: &impl View,
+    now: Now,
+    before: Arc<Task>,
+    row: Option<&TaskRow>,
+    part: Uuid,
+) -> Change {
     let after = to_archived(
+        view,
         now,
         &before,
         TransitionKind::Canceled,
@@ -209,7 +222,13 @@ fn cancel_join(now: Now, before: Arc<Task>, row: Option<&TaskRow>, part: Uuid) -
 }
 
 /// Moves a join that can never become claimable to `dead`, from where an operator may requeue it.
-fn dead_letter_join(now: Now, before: Arc<Task>, row: Option<&TaskRow>, part: Uuid) -> Change {
+fn dead_letter_join(
+    view: &impl View,
+    now: Now,
+    before: Arc<Task>,
+    row: Option<&TaskRow>,
+    part: Uuid,
+) -> Change {
     let mut after = Task {
         current_state: interned_names::dead(),
         auto_target_state: before.current_state.clone(),
@@ -227,6 +246,7 @@ fn dead_letter_join(now: Now, before: Arc<Task>, row: Option<&TaskRow>, part: Uu
         }
         extras.behind = None;
     });
+    stage::record_death(view, &before, &mut after);
     let after = Arc::new(with_error(after, &describe_part_failure(row, part)));
     Change::Amend { before, after }
 }

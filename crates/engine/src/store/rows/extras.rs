@@ -168,6 +168,12 @@ rare_fields! {
     ClaimRetries claim_retries: u64;
     /// When its attempt started or last saved a step, steady time, if its queue had a time limit then.
     RunSince run_since_ns: i64;
+    /// The stage and the working state of its last claim, unless both are the defaults.
+    ClaimedStates claimed_states: Option<Box<(Name, Name)>>;
+    /// The state in which it was waiting when it died or was archived, unless that is the stage of its last claim.
+    EndedIn ended_in: Name;
+    /// When its last backoff ends, nanoseconds since 1970. Any other `not_before_ns` is a due time.
+    BackoffEnd backoff_end_ns: i64;
 }
 
 impl Extras {

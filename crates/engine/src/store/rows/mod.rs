@@ -31,6 +31,7 @@ mod parts;
 pub mod record;
 pub mod schema;
 mod sizes;
+mod stage;
 pub mod stats;
 mod status;
 mod steps;
@@ -66,6 +67,7 @@ pub use parts::RowParts;
 pub use record::Record;
 pub use schema::TableSchema;
 pub use sizes::RowSizes;
+pub use stage::{DEFAULT_STATES, States};
 pub use status::{Status, Statuses, is_custom_state};
 pub use steps::order::{Placement, StepOrder, WaitTotals};
 pub use steps::{

@@ -287,6 +287,7 @@ impl Task {
                 self.claimable_since_ns(transitions, &claim.from),
                 &claim.from,
             ),
+            None if self.is_in_flight() => (self.waiting_since_ns(), self.last_stage()),
             None => (self.waiting_since_ns(), &self.current_state),
         }
     }

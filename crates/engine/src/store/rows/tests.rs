@@ -37,7 +37,7 @@ fn figure() -> (StatsKey, StatsCell) {
         number: 300,
     };
     let mut cell = StatsCell {
-        counts: [1, 2, 300, 0, 5, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
+        counts: [1, 2, 300, 0, 5, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
         last_seen_ns: 1_700_000_000_000_000_000,
         ..StatsCell::default()
     };

@@ -13,6 +13,7 @@ use crate::store::rows::Name;
 use crate::store::rows::stats::{
     Event, Resolution, SlotKey, StatsCell, StatsKey, Subject, SubjectKind,
 };
+use crate::version;
 
 /// The maximum number of functions in a closed slot. Beyond it, the open minute admits only known functions.
 const MAX_FUNCTIONS: usize = 500;
@@ -38,7 +39,9 @@ impl Stats {
             _ if !before.is_in_flight() || after.is_none_or(|after| after.is_in_flight()) => return,
             Change::TimeOut { .. } => Some(Event::TimedOut),
             _ if run_time_ns.is_none() => return,
-            _ => None,
+            _ => after
+                .filter(|after| version::MOVE_COUNTS.is_in(version) && before.is_moved_on(after))
+                .map(|_| Event::Moved),
         };
         let function = before.extras.function();
         let Some(cell) = function.and_then(|name| self.function_cell(&before.queue, name, now_ns))

@@ -156,6 +156,9 @@ impl Stats {
         if version::WAIT_TIMEOUT_COUNTS.is_in(version) {
             record::record_wait_timeout(&mut self.open, change);
         }
+        if version::MOVE_COUNTS.is_in(version) {
+            record::record_stage_move(&mut self.open, change);
+        }
         if version::ACTIVITY_DETAILS.is_in(version) {
             record::record_details(&mut self.open, change, now_ns);
         }

@@ -115,6 +115,19 @@ pub(super) fn record_wait_timeout(open: &mut OpenMinute, change: &Change) {
     }
 }
 
+/// Counts a lease that ends with a move to another stage, for its lane and its worker.
+pub(super) fn record_stage_move(open: &mut OpenMinute, change: &Change) {
+    if let Some((before, after)) = change.ended_lease()
+        && before.is_moved_on(after)
+    {
+        for names in [Some(lane_of(before)), worker_of(before, &before.worker)] {
+            if let Some(cell) = names.and_then(|names| open.cell_mut(names)) {
+                cell.add(Event::Moved);
+            }
+        }
+    }
+}
+
 /// Counts the start or end of a delay, and records a worker's first claim.
 pub(super) fn record_details(open: &mut OpenMinute, change: &Change, now_ns: i64) {
     let (before, after) = change.live_rows();

@@ -17,4 +17,5 @@ pub(super) mod steps;
 pub(super) mod stored_bytes;
 pub(super) mod submit;
 pub(crate) mod translator;
+pub mod update_warnings;
 pub mod validate;

@@ -99,7 +99,7 @@ pub fn task_without_payload(row: &TaskRow) -> api::Task {
         requested_retries: extras.requested_retries,
         requeue_time: extras.requeued_ns,
         is_lease_expired: task.is_lease_expired(),
-        stage: copy_name(task.last_wait().1),
+        stage: copy_name(task.row_stage(matches!(row, TaskRow::Archived(_)))),
         costs: task
             .costs()
             .map_or_else(BTreeMap::new, |costs| units_to_proto(&costs.most)),

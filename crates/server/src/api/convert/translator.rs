@@ -127,7 +127,10 @@ impl Translator {
     /// If a field is invalid.
     pub fn update(&self, request: api::UpdateTaskRequest) -> CheckResult<durable::Update> {
         reject_claim_next(request.claim_next.as_deref())?;
-        let target = self.apply_legacy_matching(target!(request)?);
+        let target = with_report(
+            self.apply_legacy_matching(target!(request)?),
+            request.handler,
+        )?;
         validate::name("new_state", &request.new_state)?;
         validate::payload("payload", &request.payload, self.max_payload_bytes)?;
         let new_state = or_default(request.new_state, "updated");
@@ -146,6 +149,12 @@ impl Translator {
             payload: request.payload,
             times_out_waiting,
             as_original: self.as_original,
+            clear_steps: request.clear_steps,
+            read_signals: request
+                .read_signals
+                .map(translate_read_signals)
+                .transpose()?,
+            used: limit_fields::parse_costs("used", request.used)?,
         })
     }
 

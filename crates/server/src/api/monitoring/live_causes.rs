@@ -16,7 +16,8 @@ use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::{page_token, validate};
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
-use crate::api::tasks::list_filter::{ARGUMENT_SEARCH, ListFilter, PayloadMatch, parse_filter};
+use crate::api::tasks::capabilities;
+use crate::api::tasks::list_filter::{ListFilter, PayloadMatch, parse_filter};
 use crate::api::wire::status::to_status;
 use crate::clock;
 use crate::diagnostics::failure_counts::{self, CauseGroup, FailureTable, MetadataCounts};
@@ -100,7 +101,7 @@ pub async fn list(
             read_at,
             counted_percent: i32::try_from(book.percent).unwrap_or(100),
             is_filtered: filters.is_some(),
-            capabilities: vec![ARGUMENT_SEARCH.to_owned()],
+            capabilities: capabilities::of_filters(&backend.node),
         }
     };
     match &filters {

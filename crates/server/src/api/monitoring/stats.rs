@@ -386,6 +386,7 @@ fn worker_to_proto(worker: &WorkerActivity) -> WorkerFigures {
         last_seen: cell.last_seen_ns(),
         claimed: saturating_i64(cell.count(Event::Claimed)),
         completed: saturating_i64(cell.count(Event::Completed)),
+        moved: saturating_i64(cell.count(Event::Moved)),
         timed_out: saturating_i64(cell.count(Event::TimedOut)),
         failed: saturating_i64(cell.count(Event::Failed)),
     }
@@ -403,6 +404,7 @@ pub(crate) fn events_to_proto(totals: &EventTotals) -> EventCounts {
         expired: saturating_i64(totals.expired),
         refused: saturating_i64(totals.refused),
         throttled: saturating_i64(totals.throttled),
+        moved: saturating_i64(totals.moved),
     }
 }
 

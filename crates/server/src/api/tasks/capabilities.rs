@@ -8,7 +8,7 @@ use crate::version::{self, Gate};
 /// The space that a claim's response reserves for the list.
 pub const MAX_CAPABILITY_BYTES: u64 = 256;
 
-const GATED: [(&str, Gate); 13] = [
+const GATED: [(&str, Gate); 14] = [
     ("further_tasks", version::FURTHER_TASKS),
     ("steps", version::STEPS),
     ("release", version::RELEASES),
@@ -22,6 +22,7 @@ const GATED: [(&str, Gate); 13] = [
     ("abandoned_handlers", version::KEYLESS_HOLDS),
     ("strict_cancel", version::STRICT_CANCEL),
     ("claim_next", version::CLAIM_NEXT),
+    ("stages", version::STAGES),
 ];
 
 /// The facts that determine a worker's capabilities.
@@ -66,4 +67,15 @@ impl Capabilities {
 pub fn queues_of(claim: &Claim) -> impl Iterator<Item = &String> {
     let queues = claim.queues.iter().chain([&claim.queue]);
     queues.filter(|queue| !queue.is_empty())
+}
+
+/// The conditions of a filter that earlier servers ignore, and that the whole cluster applies.
+pub fn of_filters(node: &Node) -> Vec<String> {
+    let conditions = [
+        ("task_statuses", node.has(version::TASK_STATUSES)),
+        ("argument_search", true),
+        ("stages", node.has(version::STAGES)),
+    ];
+    let applied = conditions.into_iter().filter(|(_, is_applied)| *is_applied);
+    applied.map(|(name, _)| name.to_owned()).collect()
 }

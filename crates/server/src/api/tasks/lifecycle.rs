@@ -12,6 +12,7 @@ use super::claim_next::ClaimNext;
 use super::{batch, cancel_notices, worker_identity};
 use crate::api::convert::limit_warnings::limit_warnings;
 use crate::api::convert::responses::{self, saturating_i64};
+use crate::api::convert::update_warnings::UpdateWarnings;
 use crate::api::convert::validate::{self, CheckResult};
 use crate::api::convert::{failures, translator};
 use crate::api::request::authorization::AccessControlled;
@@ -181,9 +182,16 @@ pub async fn update(
         let pass = call.authorize(&origin, &request).await?;
         let claim = request.claim_next.take();
         let terms = call.command_context(&origin, &pass, &request)?;
-        let update = Kind::Update(backend.translator.update(request)?);
-        let (outcome, claimed) = next.execute((update, terms), &pass, claim).await?;
+        let update = backend.translator.update(request)?;
+        let (checks, reports_usage) = (UpdateWarnings::of(&update), !update.used.is_empty());
+        let update = (Kind::Update(update), terms);
+        let (outcome, claimed) = next.execute(update, &pass, claim).await?;
+        let mut warnings = checks.for_outcome(&outcome);
+        if reports_usage {
+            warnings.extend(limit_warnings(&backend.node, &outcome, &[]));
+        }
         Ok(UpdateTaskResponse {
+            warnings,
             task: task_from_outcome(outcome)?,
             claimed_task: claimed.map(Box::new),
         })

@@ -9,8 +9,8 @@ use prost::Message;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::list_filter::{ARGUMENT_SEARCH, ListFilter, PayloadMatch, load_payload, parse_filter};
-use super::{celery, search_query};
+use super::list_filter::{ListFilter, PayloadMatch, load_payload, parse_filter};
+use super::{capabilities, celery, search_query};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::page_token::MAX_PAGE_BYTES;
 use crate::api::convert::validate::{self, CheckResult, invalid};
@@ -29,7 +29,6 @@ use crate::read::list::{Cursor, Order, Scope, Search};
 use crate::store::View;
 use crate::store::rows::{DEAD, Direction, Statuses, is_custom_state};
 use crate::store::stats::{Resolution, SubjectKind};
-use crate::version;
 
 /// The default number of tasks on a page.
 const DEFAULT_PAGE_TASKS: usize = 100;
@@ -97,7 +96,6 @@ pub async fn list(
         direction.sort(&mut page.tasks, |(submitted, _)| submitted);
     }
 
-    let capability = node.has(version::TASK_STATUSES).then_some("task_statuses");
     Ok(api::ListTasksResponse {
         progress: Some(page.progress(order, resume)),
         tasks: page.tasks.into_iter().map(|(_, task)| task).collect(),
@@ -106,11 +104,7 @@ pub async fn list(
             page_token::encode(method, &given, BulkProgress { uuid, before_seq })
         }),
         notes: notes.into_iter().map(str::to_owned).collect(),
-        capabilities: capability
-            .into_iter()
-            .chain([ARGUMENT_SEARCH])
-            .map(str::to_owned)
-            .collect(),
+        capabilities: capabilities::of_filters(node),
     })
 }
 

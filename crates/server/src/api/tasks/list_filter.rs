@@ -23,8 +23,6 @@ use crate::store::rows::{DEAD, Direction, Statuses};
 const UUID_DIGITS: usize = 32;
 /// How much of a payload is searched.
 const MAX_SEARCHED_BYTES: usize = 64 << 10;
-/// Confirms that a list applies `arguments`, which earlier servers ignore.
-pub const ARGUMENT_SEARCH: &str = "argument_search";
 const UNREADABLE_ARGUMENTS: &str =
     "Some tasks could not be searched, because their arguments exceed 256 KiB or are not JSON.";
 
@@ -264,6 +262,7 @@ pub fn parse_filter(path: &str, filter: &TaskFilter) -> CheckResult<(Filter, Sco
     let read = || {
         validate::name("queue", &filter.queue)?;
         validate::name("current_state", &filter.current_state)?;
+        validate::name("stage", &filter.stage)?;
         validate::name("worker", &filter.worker)?;
         validate::name("run", &filter.run)?;
         validate::metadata("metadata", filter.metadata.iter())?;
@@ -297,6 +296,7 @@ pub fn parse_filter(path: &str, filter: &TaskFilter) -> CheckResult<(Filter, Sco
         let read = Filter {
             queue: filter.queue.clone(),
             current_state: filter.current_state.clone(),
+            stage: filter.stage.clone(),
             worker: filter.worker.clone(),
             metadata: filter.metadata.clone(),
             submitted_from_ns: filter.submitted_from,

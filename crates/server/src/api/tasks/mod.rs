@@ -4,7 +4,7 @@ mod arguments;
 pub(super) mod batch;
 pub(super) mod bulk;
 mod cancel_notices;
-mod capabilities;
+pub(super) mod capabilities;
 pub(super) mod celery;
 mod claim_next;
 pub(super) mod completions;

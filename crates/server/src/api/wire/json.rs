@@ -29,8 +29,9 @@ pub fn deserialize_message<'de, D: Deserializer<'de>>(
     let options = DeserializeOptions::new().deny_unknown_fields(true);
     let mut track = Track::new();
     let json = serde_path_to_error::Deserializer::new(json, &mut track);
-    let read = DynamicMessage::deserialize_with_options(kind, QuotedIntegers(json), &options);
-    read.map_err(|error| D::Error::custom(explain_error(&track.path(), &error.to_string())))
+    let read =
+        DynamicMessage::deserialize_with_options(kind.clone(), QuotedIntegers(json), &options);
+    read.map_err(|error| D::Error::custom(explain_error(kind, &track.path(), &error.to_string())))
 }
 
 /// Whether the JSON would be a valid message if its unknown fields and enum values were ignored.
@@ -41,7 +42,7 @@ pub(crate) fn is_valid_apart_from_unknown_fields(kind: MessageDescriptor, text: 
 }
 
 /// Rewrites an error so that it names the field and is easy to understand.
-fn explain_error(path: &Path, why: &str) -> String {
+fn explain_error(kind: MessageDescriptor, path: &Path, why: &str) -> String {
     let field = path.iter().next_back().and_then(|segment| match segment {
         Segment::Map { key } => time_field_kind(key),
         _ => None,
@@ -55,8 +56,8 @@ fn explain_error(path: &Path, why: &str) -> String {
     let why = why.replace("invalid digit found in string", number);
     let why = why.replace("expected integer value", number);
     let why = suggest_enum_value(&why).map_or(why, |name| format!("must be written as {name}"));
-    let why =
-        suggest_field(&why).map_or(why.clone(), |name| format!("{why}; did you mean {name}?"));
+    let why = suggest_field(kind, path, &why)
+        .map_or(why.clone(), |name| format!("{why}; did you mean {name}?"));
     match path.iter().next() {
         Some(_) => format!("{path}: {why}"),
         None => why,
@@ -106,18 +107,22 @@ fn normalize_name(name: &str) -> String {
     letters.map(|letter| letter.to_ascii_lowercase()).collect()
 }
 
-/// Suggests the intended field for a name in another spelling, such as `Not-Before`.
-fn suggest_field(why: &str) -> Option<String> {
-    let word = why.split_once("unrecognized field name '")?.1;
-    let written = word.split('\'').next()?;
-    let word = normalize_name(written);
-    let mut fields = DESCRIPTOR_POOL.all_messages().flat_map(|message| {
-        let names = message.fields().map(|field| field.name().to_owned());
-        names.collect::<Vec<String>>()
-    });
-    // A correctly spelled name belongs to another message, so do not suggest it.
-    let meant = fields.find(|name| normalize_name(name) == word);
-    meant.filter(|name| name != written)
+/// Suggests the intended field for a name in another spelling, such as `Not-Before`, if the message at `path` has it.
+fn suggest_field(mut kind: MessageDescriptor, path: &Path, why: &str) -> Option<String> {
+    let written = why.split_once("unrecognized field name '")?.1;
+    let written = normalize_name(written.split('\'').next()?);
+    for segment in path {
+        if let Segment::Map { key } = segment
+            && let Some(field) = kind
+                .get_field_by_json_name(key)
+                .or(kind.get_field_by_name(key))
+            && let Some(nested) = field.kind().as_message()
+        {
+            kind = nested.clone();
+        }
+    }
+    let mut names = kind.fields().map(|field| field.name().to_owned());
+    names.find(|name| normalize_name(name) == written)
 }
 
 /// Suggests the intended enum value for an unknown one, such as `replace`.
@@ -266,6 +271,9 @@ mod tests {
             (r#"{"priority": "high"}"#, "priority: must be an integer"),
             (r#"{"Not-Before": 1}"#, "did you mean not_before?"),
             (r#"{"worker": ""}"#, "'worker'"),
+            (r#"{"retryBackoff": {"Cap": 1}}"#, "did you mean cap?"),
+            (r#"{"claimNext": {}}"#, "'claimNext'"),
+            (r#"{"retryBackoff": {"notBefore": 1}}"#, "'notBefore'"),
             (r#"{"remarks": 1}"#, "unrecognized field name 'remarks'"),
         ] {
             let mut json = serde_json::Deserializer::from_str(written);
@@ -273,7 +281,7 @@ mod tests {
                 deserialize_request::<crate::proto::v1alpha1::SubmitTaskRequest, _>(&mut json);
             let why = read.unwrap_err().to_string();
             assert!(
-                why.contains(said) && !why.contains("did you mean worker"),
+                why.contains(said) && why.contains("did you mean") == said.contains("did you mean"),
                 "{why}"
             );
         }

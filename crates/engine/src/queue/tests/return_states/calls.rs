@@ -36,6 +36,8 @@ pub enum Call {
     OperatorMoves(&'static str),
     OperatorSetsPriority,
     OperatorSetsTimeout,
+    /// Enough changes of the priority to push all earlier transitions out of the history.
+    LongHistory,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -56,7 +58,7 @@ pub const SUBMITS: [Call; 4] = [
     Call::Submit("dead", 5),
 ];
 
-pub const CALLS: [Call; 27] = [
+pub const CALLS: [Call; 28] = [
     Call::Claim("", ""),
     Call::Claim("busy", ""),
     Call::Claim("", "retry"),
@@ -72,6 +74,7 @@ pub const CALLS: [Call; 27] = [
     Call::Update("paid", ""),
     Call::Update("paid", "shipping"),
     Call::Update("dead", ""),
+    Call::Update("review", ""),
     Call::Fail(0),
     Call::Fail(-1),
     Call::Release,
@@ -97,6 +100,8 @@ pub struct User {
     pub stage: &'static str,
     /// Whether the user has given the waiting task a timeout, which may move it.
     pub has_expiry: bool,
+    /// The stage of the last claim, or the state in which the task waited if that was later.
+    pub waited_in: String,
 }
 
 impl User {
@@ -107,6 +112,7 @@ impl User {
             claimed: None,
             stage: "new",
             has_expiry: false,
+            waited_in: String::new(),
         };
         user.propose(Kind::RaiseVersion(durable::RaiseVersion {
             version,
@@ -125,8 +131,17 @@ impl User {
             return false;
         };
         let before = self.store.live_tasks().next().cloned();
-        self.propose(kind);
+        if let Call::LongHistory = call {
+            (0..128).for_each(|_| drop(self.propose(kind.clone())));
+        }
+        let outcome = self.propose(kind);
         let after = self.task().clone();
+        if !after.is_in_flight() && !after.is_dead() {
+            self.waited_in = after.current_state.to_string();
+        }
+        if let (Call::Update(state, _), Outcome::Task(Some(_))) = (call, outcome) {
+            assert_eq!(&*after.current_state, state, "{call:?} succeeded");
+        }
         let has_changed = before.as_ref() != Some(&after);
         let was_held = before.is_some_and(|task| task.is_in_flight());
         if was_held && let Call::Checkpoint(_) | Call::Heartbeat(_) = call {
@@ -208,7 +223,7 @@ impl User {
                 ..Default::default()
             }),
             Call::OperatorMoves(state) => change(move_to(state)),
-            Call::OperatorSetsPriority => change(durable::Change {
+            Call::OperatorSetsPriority | Call::LongHistory => change(durable::Change {
                 priority: number(7),
                 ..Default::default()
             }),

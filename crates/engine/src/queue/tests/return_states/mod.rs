@@ -1,10 +1,9 @@
 //! Enumerates all short sequences of the calls that touch a task, and checks that none leaves it where no worker looks.
 //!
 //! The oracle knows only the stage that the user last named. A live task that nobody holds waits there, or is dead, and a
-//! requeue returns a dead task there.
+//! requeue returns a dead task there. The task's `stage` is the state in which the user last saw it wait.
 
 mod calls;
-pub mod model;
 
 use calls::{CALLS, Call, SUBMITS, User};
 
@@ -37,14 +36,17 @@ fn settled_state(mut user: User) -> String {
 
 fn explore(user: &User, calls: &mut Vec<Call>, length: usize, findings: &mut Findings) {
     findings.sequences += 1;
-    let state = settled_state(user.clone());
-    if state != user.stage {
-        let stage = user.stage;
+    let (state, stage) = (settled_state(user.clone()), user.stage);
+    if state != stage {
         let finding = format!("{calls:?} leaves it in {state}, not in {stage}");
         return findings.stranded.push(finding);
     }
-    let is_claimed_first = matches!(calls[..], [Call::Submit(_, 0), Call::Claim("", ""), ..]);
-    if calls.len() > length + usize::from(is_claimed_first) {
+    let (reported, seen) = (user.task().stage(), &user.waited_in);
+    if **reported != **seen {
+        let finding = format!("{calls:?} reports the stage {reported}, not {seen}");
+        return findings.stranded.push(finding);
+    }
+    if length == 0 {
         return;
     }
     for call in CALLS {
@@ -52,20 +54,26 @@ fn explore(user: &User, calls: &mut Vec<Call>, length: usize, findings: &mut Fin
         // Without the call that changed nothing, this is a shorter sequence.
         if next.perform(call) {
             calls.push(call);
-            explore(&next, calls, length, findings);
+            let is_first_claim = matches!(calls[..], [Call::Submit(_, 0), Call::Claim("", "")]);
+            explore(
+                &next,
+                calls,
+                length - usize::from(!is_first_claim),
+                findings,
+            );
             calls.pop();
         }
     }
 }
 
-#[test]
-#[ignore = "slow"]
-fn no_sequence_of_calls_strands_a_task() {
+/// Explores the sequences of this length after each beginning.
+fn check(beginnings: impl Iterator<Item = Vec<Call>>, length: usize) {
     let mut findings = Findings::default();
-    for submit in SUBMITS {
+    for mut calls in beginnings {
         let mut user = User::new(version::NEWEST);
-        assert!(user.perform(submit));
-        explore(&user, &mut vec![submit], sequence_length(), &mut findings);
+        if calls.iter().all(|call| user.perform(*call)) {
+            explore(&user, &mut calls, length, &mut findings);
+        }
     }
     let Findings {
         sequences,
@@ -76,4 +84,26 @@ fn no_sequence_of_calls_strands_a_task() {
     stranded.sort_by_key(String::len);
     stranded.truncate(20);
     assert!(count == 0, "the shortest:\n{}", stranded.join("\n"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_sequence_of_calls_strands_a_task() {
+    check(
+        SUBMITS.into_iter().map(|submit| vec![submit]),
+        sequence_length(),
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_sequence_of_calls_strands_a_task_with_a_long_history() {
+    let beginnings = SUBMITS.into_iter().flat_map(|submit| {
+        let claimed = move |call| vec![submit, Call::Claim("", ""), call, Call::LongHistory];
+        let unclaimed = move |call| vec![submit, call, Call::LongHistory];
+        CALLS
+            .into_iter()
+            .flat_map(move |call| [claimed(call), unclaimed(call)])
+    });
+    check(beginnings, sequence_length() - 1);
 }

@@ -177,6 +177,9 @@ scripts!(
     schedule_outcomes,
     schedule_ticks,
     set_clock,
+    stage_moves,
+    stage_steps,
+    stages,
     steps_cancel,
     steps_cancel_children,
     steps_children,
@@ -536,6 +539,11 @@ impl Script {
                     timeout_s: read_number(args, "timeout")?,
                     priority: read_number(args, "priority")?,
                     payload: read_payload(args),
+                    clear_steps: read_number(args, "clear_steps")? > 0,
+                    read_signals: args.take_key("read").map(|names| durable::ReadSignals {
+                        names: read_names(names),
+                    }),
+                    used: take_pairs(args, "used")?,
                 })
             }
             "complete" => {

@@ -26,8 +26,10 @@ fn read_filter(args: &mut ArgumentConsumer) -> Result<Filter> {
     let mut filter = Filter {
         queue: args.take_key("queue").unwrap_or_default().into(),
         current_state: args.take_key("state").unwrap_or_default().into(),
+        stage: args.take_key("stage").unwrap_or_default().into(),
         worker: args.take_key("worker").unwrap_or_default().into(),
         run: args.take_key("run").unwrap_or_default().into(),
+        attempt: super::args::read_number(args, "attempt")?,
         ..Filter::default()
     };
     for entry in args.take_key("meta").unwrap_or_default().split_whitespace() {
@@ -207,6 +209,12 @@ pub fn run_query(
             Some(since_ns) => format!("since {}", print_time(since_ns)),
             None => "none".to_owned(),
         }),
+        "stage" => {
+            let uuid = uuid_of(args.next_pos().ok_or("no name")?);
+            let task = lookup::find_by_uuid(store, uuid)?.ok_or("unknown")?;
+            let is_archived = matches!(task, crate::queue::TaskRow::Archived(_));
+            Some(task.row_stage(is_archived).to_string())
+        }
         "expired_lease" => {
             let task = store.live(uuid_of(args.next_pos().ok_or("no name")?))?;
             Some(format!("{:?}", task.ok_or("unknown")?.is_lease_expired()))

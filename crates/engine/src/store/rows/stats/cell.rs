@@ -43,6 +43,8 @@ pub enum Event {
     MovedOut = 16,
     /// The timeouts that moved a waiting task to a state other than `dead`. Counted from cluster version 9 on.
     WaitTimedOut = 17,
+    /// Leases that ended with a move to another stage. Counted from cluster version 10 on.
+    Moved = 18,
 }
 
 /// The index, among the event counts, of the number of unfinished tasks at the end of a slot. The value is stored plus
@@ -50,7 +52,7 @@ pub enum Event {
 const UNFINISHED: usize = 7;
 /// The index, among the event counts, of [`StatsCell::first_seen_ns`].
 const FIRST_SEEN: usize = 12;
-const COUNTS: usize = 18;
+const COUNTS: usize = 19;
 
 /// The kinds of subjects that statistics describe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

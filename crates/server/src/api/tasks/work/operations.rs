@@ -13,6 +13,7 @@ use crate::api::convert::limit_warnings::limit_warnings;
 use crate::api::convert::postponed_cancel;
 use crate::api::convert::steps::step_to_proto;
 use crate::api::convert::translator::{self, Translator};
+use crate::api::convert::update_warnings::UpdateWarnings;
 use crate::api::convert::validate::CheckResult;
 use crate::api::request::authorization::CheckedTasks;
 use crate::api::request::command_context::CommandContext;
@@ -45,6 +46,7 @@ pub struct PendingOperation {
     /// The parts of the request that were dropped.
     warnings: Vec<String>,
     keyed_submits: KeyedSubmits,
+    update: Option<UpdateWarnings>,
     /// The task whose cancellation it may postpone.
     may_postpone: Option<Uuid>,
 }
@@ -89,10 +91,15 @@ impl OperationTranslator<'_> {
                 .as_ref()
                 .map(KeyedSubmits::of)
                 .unwrap_or_default(),
+            update: match &command.kind {
+                Some(Kind::Update(update)) => Some(UpdateWarnings::of(update)),
+                _ => None,
+            },
             may_postpone: command.kind.as_ref().and_then(postponed_cancel::candidate),
             paused_limits: match &command.kind {
                 Some(Kind::Fail(fail)) => Some(fail.pause_limits.clone()),
                 Some(Kind::Complete(_) | Kind::Release(_)) => Some(Vec::new()),
+                Some(Kind::Update(update)) if !update.used.is_empty() => Some(Vec::new()),
                 _ => None,
             },
         };
@@ -290,6 +297,7 @@ pub fn run_time(command: &Command) -> Option<Duration> {
         Kind::Complete(complete) => &complete.target,
         Kind::Fail(fail) => &fail.target,
         Kind::Suspend(suspend) => &suspend.target,
+        Kind::Update(update) => &update.target,
         _ => return None,
     };
     Some(Duration::from_nanos(
@@ -301,6 +309,7 @@ impl PendingOperation {
     /// The warnings for the worker's log.
     pub fn warnings(&self, node: &Node, outcome: &Outcome) -> Vec<String> {
         let mut warnings = self.warnings.clone();
+        warnings.extend(self.update.iter().flat_map(|it| it.for_outcome(outcome)));
         if let Some(paused) = &self.paused_limits {
             warnings.extend(limit_warnings(node, outcome, paused));
         }
