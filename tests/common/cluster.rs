@@ -161,6 +161,17 @@ impl Cluster {
         self.nodes.values().filter(|node| node.is_serving())
     }
 
+    /// Waits until all nodes use the newest cluster version that they agree to.
+    pub async fn wait_for_newest_version(&self) {
+        for node in self.serving_nodes() {
+            wait_until("the newest cluster version", async || {
+                let agreed = node.own_status().await?.agreed_version;
+                (node.status().await?.cluster_version == agreed).then_some(())
+            })
+            .await;
+        }
+    }
+
     /// Waits until every node that runs is ready.
     pub async fn wait_all_ready(&mut self) {
         for id in self.ids() {

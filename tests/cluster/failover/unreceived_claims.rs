@@ -68,21 +68,11 @@ async fn lose_claim(
     panic!("no claim was committed");
 }
 
-async fn wait_for_newest_version(cluster: &Cluster) {
-    for id in cluster.ids() {
-        wait_until("the newest cluster version", async || {
-            let status = cluster.node(id).status().await?;
-            (status.cluster_version == corndogs::version::NEWEST).then_some(())
-        })
-        .await;
-    }
-}
-
 #[tokio::test]
 #[ignore = "slow"]
 async fn claim_whose_deadline_passes_during_its_commit_is_undone_unless_it_is_retried() {
     let mut cluster = Cluster::start_with_stable_leader(3).await;
-    wait_for_newest_version(&cluster).await;
+    cluster.wait_for_newest_version().await;
     let mut follower = cluster.api(cluster.other_ids(cluster.leader().await)[0]);
     let keyed = |queue| with_idempotency_key(queue, claim(queue));
     let mut lose_keyed = async |queue| {
@@ -113,10 +103,25 @@ async fn claim_whose_deadline_passes_during_its_commit_is_undone_unless_it_is_re
 #[ignore = "slow"]
 async fn claim_whose_outcome_was_reported_as_unknown_is_undone() {
     let mut cluster = Cluster::start(3).await;
-    wait_for_newest_version(&cluster).await;
+    cluster.wait_for_newest_version().await;
     let uuid = lose_claim(&mut cluster, "q", async |api| {
         code(&api.claim(claim("q")).await)
     })
     .await;
     wait_for_release(&mut cluster.api(1), &uuid).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn graceful_stop_releases_a_claim_that_is_kept_for_a_retry() {
+    let mut cluster = Cluster::start_with_stable_leader(3).await;
+    cluster.wait_for_newest_version().await;
+    let keyed = async |api: &mut Api| {
+        let request = with_deadline(with_idempotency_key("key", claim("q")));
+        code(&api.client.get_next_task(request).await)
+    };
+    let uuid = lose_claim(&mut cluster, "q", keyed).await;
+    let leader = cluster.leader().await;
+    assert!(cluster.node_mut(leader).stop().await.success());
+    wait_for_release(&mut cluster.api(cluster.other_ids(leader)[0]), &uuid).await;
 }

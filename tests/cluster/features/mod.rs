@@ -14,6 +14,7 @@ pub mod results;
 pub mod retries;
 pub mod schedules;
 pub mod shared_runs;
+pub mod stage_progress;
 pub mod stats;
 pub mod streams;
 pub mod time_limits;
