@@ -3,12 +3,13 @@
 use super::holds;
 use crate::now::Now;
 use crate::proto::durable::{Claim, HandlerReport, HandlerState, Target};
+use crate::queue::base::lookup::{self, Lookup, find_unsuspended};
 use crate::queue::limits::{consumption, queue_limits};
 use crate::queue::rules::release::RetryPolicy;
 use crate::queue::rules::skipped::MAX_WAIT_FOR_STOPPED_NS;
 use crate::queue::rules::time_limit;
-use crate::store::View;
 use crate::store::rows::{Extras, Handler, HandlerStage, LostLeases, Task, TransitionKind};
+use crate::store::{StoreError, View};
 use crate::version;
 
 /// Sets the fields of a new attempt. `before` is the claimable row.
@@ -101,6 +102,27 @@ fn must_wait(view: &impl View, now: Now, task: &Task, running_attempt: i64) -> b
         .filter(|_| view.has(version::KEYLESS_HOLDS))
         .unwrap_or(now.wall_ns.saturating_sub(task.claimed_ns));
     waited_ns < MAX_WAIT_FOR_STOPPED_NS || may_complete(task, running_attempt)
+}
+
+/// A reported completion or move also counts after its lease has expired, so that finished work is not repeated.
+pub(crate) fn find_finishable(
+    view: &impl View,
+    target: Option<&Target>,
+) -> Result<Lookup, StoreError> {
+    let found = find_unsuspended(view, target)?;
+    let is_late = !matches!(found, Lookup::Live(_)) && of(view, target).is_some();
+    let Some(target) = target.filter(|_| is_late) else {
+        return Ok(found);
+    };
+    let any_attempt = Target {
+        current_state: String::new(),
+        attempt: 0,
+        ..target.clone()
+    };
+    Ok(match lookup::find_target(view, Some(&any_attempt))? {
+        Lookup::Live(task) if may_complete(&task, target.attempt) => Lookup::Live(task),
+        _ => found,
+    })
 }
 
 /// Whether an attempt has lost only its lease: no later one has started, and no operator has changed the task since.

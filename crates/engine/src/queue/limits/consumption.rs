@@ -59,9 +59,11 @@ pub(crate) fn charge_attempt_end(
     }
     let mut changes = Vec::new();
     if let Some((before, after)) = change.ended_lease() {
-        // The completion of an earlier attempt also ends a reservation.
+        let is_finished = matches!(change, Change::Complete { .. })
+            || view.has(version::STAGES) && before.is_moved_on(after);
+        // The completion or move of an earlier attempt also ends a reservation.
         let is_overtaken = before.is_reserved()
-            && matches!(change, Change::Complete { .. })
+            && is_finished
             && before
                 .extras
                 .lost_leases
@@ -70,9 +72,7 @@ pub(crate) fn charge_attempt_end(
         if is_unstarted {
             changes = refund_claim(view, before)?;
         }
-        let has_succeeded = matches!(change, Change::Complete { .. })
-            || after.last_attempt_suspended()
-            || view.has(version::STAGES) && before.is_moved_on(after);
+        let has_succeeded = is_finished || after.last_attempt_suspended();
         let used = |unit: &str| match is_unstarted {
             true => Some(0),
             false => reported_usage(after, unit, has_succeeded),

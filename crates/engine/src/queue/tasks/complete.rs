@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::submit_planner::SubmitPlanner;
 use crate::now::Now;
-use crate::proto::durable::{Complete, Submit, Target};
-use crate::queue::base::lookup::{Lookup, find_already_ended, find_unsuspended};
+use crate::proto::durable::{Complete, Submit};
+use crate::queue::base::lookup::{Lookup, find_already_ended};
 use crate::queue::base::outcome::Completion;
 use crate::queue::base::step::{Step, reject};
 use crate::queue::base::{interned_names, lookup};
@@ -38,7 +38,7 @@ pub(crate) fn decide(
     now: Now,
     mut complete: Complete,
 ) -> Result<Decision, StoreError> {
-    let before = match find_completable(view, complete.target.as_ref())? {
+    let before = match reports::find_finishable(view, complete.target.as_ref())? {
         Lookup::Live(task) => task,
         Lookup::Nothing => return Ok(Ok((previous_completion(view, &complete)?, Vec::new()))),
         Lookup::Refused(refusal) => return Ok(Err(refusal)),
@@ -90,24 +90,6 @@ pub(crate) fn decide(
     changes.extend(handover);
     let task = Some(task);
     Ok(Ok((Completion { task, next_task }, changes)))
-}
-
-/// A reported completion also counts after its lease has expired, so that finished work is not repeated.
-fn find_completable(view: &impl View, target: Option<&Target>) -> Result<Lookup, StoreError> {
-    let found = find_unsuspended(view, target)?;
-    let is_late = !matches!(found, Lookup::Live(_)) && reports::of(view, target).is_some();
-    let Some(target) = target.filter(|_| is_late) else {
-        return Ok(found);
-    };
-    let any_attempt = Target {
-        current_state: String::new(),
-        attempt: 0,
-        ..target.clone()
-    };
-    Ok(match lookup::find_target(view, Some(&any_attempt))? {
-        Lookup::Live(task) if reports::may_complete(&task, target.attempt) => Lookup::Live(task),
-        _ => found,
-    })
 }
 
 /// Returns the archived row, and the changes that pass its unread messages and signals to `heir`.

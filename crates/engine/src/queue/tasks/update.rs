@@ -19,7 +19,7 @@ use crate::store::{Change, StoreError, View};
 use crate::version;
 
 pub(crate) fn step(view: &impl View, now: Now, update: Update) -> Result<Step, StoreError> {
-    let before = match find_unsuspended(view, update.target.as_ref())? {
+    let before = match find(view, &update)? {
         Lookup::Live(task) => task,
         Lookup::Nothing => return Ok((Outcome::Task(None), Vec::new())),
         Lookup::Refused(refusal) => return Ok(reject(refusal)),
@@ -50,6 +50,23 @@ pub(crate) fn step(view: &impl View, now: Now, update: Update) -> Result<Step, S
             holder,
         })),
     }
+}
+
+fn find(view: &impl View, update: &Update) -> Result<Lookup, StoreError> {
+    let target = update.target.as_ref();
+    let found = find_unsuspended(view, target)?;
+    if matches!(found, Lookup::Live(_)) || !view.has(version::STAGES) {
+        return Ok(found);
+    }
+    // A checkpoint's handler is still running, and must learn that it has lost its lease.
+    let is_move = |task: &Task| {
+        task.last_working_state()
+            .is_none_or(|it| **it != *update.new_state)
+    };
+    Ok(match reports::find_finishable(view, target)? {
+        Lookup::Live(task) if is_move(&task) => Lookup::Live(task),
+        _ => found,
+    })
 }
 
 /// Records the update, with the costs and the steps of an attempt that it ends.
