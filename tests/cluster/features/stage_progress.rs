@@ -17,8 +17,8 @@ use crate::common::{Api, wait_until, with_idempotency_key};
 const BACKLOG: usize = 24;
 /// The worker is known to wait only once its own node has it, so a few claims may still overtake it.
 const MAX_OVERTAKEN: usize = 10;
-const CONCURRENT_CASES: usize = 16;
 const RATE_PER_S: i64 = 4;
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Way {
@@ -80,6 +80,9 @@ impl Stage<'_> {
             let request = with_idempotency_key(&key, claim.clone());
             let response = client.get_next_task(request).await.unwrap();
             let mut held = response.into_inner().task;
+            if held.is_none() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
             while let Some(task) = held {
                 (self.work)().await;
                 let update = UpdateTaskRequest {
@@ -249,7 +252,7 @@ fn cases(limit: LimitKind) -> Vec<Case> {
     cases
 }
 
-async fn assert_no_stage_starves(limits: &[LimitKind]) {
+async fn assert_no_stage_starves(limits: &[LimitKind], concurrency: usize) {
     let cluster = Cluster::start_with_stable_leader(3).await;
     cluster.wait_for_newest_version().await;
     let leader = cluster.leader().await;
@@ -259,7 +262,7 @@ async fn assert_no_stage_starves(limits: &[LimitKind]) {
         let overtaken = count_overtaking(*case, &format!("q{number}"), apis.each_ref()).await;
         (overtaken, case)
     });
-    let runs = futures::stream::iter(runs).buffer_unordered(CONCURRENT_CASES);
+    let runs = futures::stream::iter(runs).buffer_unordered(concurrency);
     let results: Vec<_> = runs.collect().await;
 
     let most = results.iter().map(|(overtaken, _)| overtaken).max();
@@ -278,11 +281,12 @@ async fn assert_no_stage_starves(limits: &[LimitKind]) {
 #[ignore = "slow"]
 async fn no_stage_starves_under_a_concurrency_limit_or_an_ordering_key() {
     use LimitKind::{Concurrency, Named, NamedByKey, OrderingKey, PerGroup};
-    assert_no_stage_starves(&[Concurrency, PerGroup, Named, NamedByKey, OrderingKey]).await;
+    assert_no_stage_starves(&[Concurrency, PerGroup, Named, NamedByKey, OrderingKey], 16).await;
 }
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn no_stage_starves_under_a_rate_limit() {
-    assert_no_stage_starves(&[LimitKind::ClaimsPerSecond, LimitKind::RateLimit]).await;
+    // These cases mostly wait for their limits.
+    assert_no_stage_starves(&[LimitKind::ClaimsPerSecond, LimitKind::RateLimit], 40).await;
 }

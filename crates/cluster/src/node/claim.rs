@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt, OptionFuture};
 
-use super::propose::ClaimWatch;
+use super::propose::{ClaimWatch, PendingReleases};
 use super::wait::{Delegations, DeliveryPermit, Demand, Ticket, Turn, WaitTime, release_delay};
 use super::{Envelope, Node, NodeError};
 use crate::background::pin_in_place;
@@ -71,6 +71,15 @@ pub fn claim_of(kind: &Kind) -> Option<&durable::Claim> {
     match kind {
         Kind::Claim(claim) => Some(claim),
         Kind::ClaimTasks(batch) => batch.next.as_ref(),
+        _ => None,
+    }
+}
+
+/// As [`claim_of`], to change the claim.
+pub fn claim_in(kind: &mut Kind) -> Option<&mut durable::Claim> {
+    match kind {
+        Kind::Claim(claim) => Some(claim),
+        Kind::ClaimTasks(batch) => batch.next.as_mut(),
         _ => None,
     }
 }
@@ -145,11 +154,12 @@ impl Node {
             && (next.count)();
         let demand = may_claim.then(|| self.deliveries.demand(Some(&next.claim), 1, u64::MAX));
         let memory = demand.and_then(|demand| demand.pool.try_reserve(demand.bytes));
-        let claim = durable::Claim {
+        let mut claim = durable::Claim {
             needs_previous: true,
             only_replays: memory.is_none(),
             ..next.claim
         };
+        self.name_rivals(&mut claim);
         (memory.is_some() || next.key.is_some())
             .then(|| (Envelope::from(next.key).wrap(Kind::Claim(claim)), memory))
     }
@@ -325,6 +335,29 @@ impl Node {
         }
     }
 
+    /// Proposes a stream's claim, without waiting for tasks or memory.
+    ///
+    /// # Errors
+    /// As [`Node::execute`].
+    pub fn claim_batch(
+        &self,
+        mut batch: durable::ClaimTasks,
+    ) -> impl Future<Output = Result<Outcome, NodeError>> + use<> {
+        batch
+            .next
+            .iter_mut()
+            .for_each(|next| self.name_rivals(next));
+        self.execute(Kind::ClaimTasks(batch), None)
+    }
+
+    /// Lets a claim that is about to be proposed yield to the waiting claims of other stages.
+    fn name_rivals(&self, claim: &mut durable::Claim) {
+        self.waits.tickets.name_rivals(claim);
+        if !claim.rivals.is_empty() && !self.has(version::STAGE_ORDER) {
+            claim.rivals.clear();
+        }
+    }
+
     /// Proposes a stream's claim once there is memory for it. The claim continues unless it finds tasks or is stopped.
     async fn attempt_for_stream(
         &self,
@@ -341,7 +374,7 @@ impl Node {
             memory = reserve(demand, Some(ticket), &waited) => memory,
             () = stop => return Ok(Break(None)),
         };
-        let outcome = self.execute(Kind::ClaimTasks(batch), None).await?;
+        let outcome = self.claim_batch(batch).await?;
         Ok(match outcome.is_empty() {
             true => Continue(()),
             false => Break(Some(memory)),
@@ -358,11 +391,17 @@ impl Node {
 
     /// Releases the tasks that a stream claimed just as it ended, unless its worker reconnects soon.
     pub async fn release_undelivered(&self, session: &str, stream: u64, tasks: Vec<&Task>) {
+        let _pending = self.claim_watcher.releases.begin();
         tokio::time::sleep(release_delay(&tasks)).await;
         let delegations = self.delegations();
         if let Some(fence) = delegations.fence(session, stream) {
             delegations.release(session, fence, tasks).await;
         }
+    }
+
+    /// The releases of claims that no worker has received, which a graceful shutdown finishes first.
+    pub fn pending_releases(&self) -> &PendingReleases {
+        &self.claim_watcher.releases
     }
 
     fn delegations(&self) -> Delegations {
@@ -371,6 +410,7 @@ impl Node {
             store: self.store.clone(),
             health: self.health.clone(),
             deliveries: self.deliveries.clone(),
+            releases: self.claim_watcher.releases.clone(),
         }
     }
 
@@ -418,10 +458,13 @@ impl Node {
     /// Like [`Node::execute`], and undoes the claim unless the call delivers its tasks.
     async fn execute_claim(
         &self,
-        kind: Kind,
+        mut kind: Kind,
         key: Option<RequestKey>,
         call: &ClaimCall,
     ) -> Result<Outcome, NodeError> {
+        if let Some(claim) = claim_in(&mut kind) {
+            self.name_rivals(claim);
+        }
         let new_watch = || self.claim_watcher.watch(key.clone());
         let watch = self
             .has(version::UNRECEIVED_CLAIMS)

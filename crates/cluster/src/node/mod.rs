@@ -58,7 +58,7 @@ use crate::store::lease_events::LeaseFeed;
 use crate::store::rows::{Name, Task};
 use crate::store::{DiskSpace, Store, StoreError, View};
 pub use backups::LastBackup;
-pub use claim::{ClaimCall, NextClaim};
+pub use claim::{ClaimCall, NextClaim, claim_in};
 pub use clock_skew::describe_skew;
 pub use disk_space::{can_finish_tasks, is_disk_almost_full, reserve_bytes};
 use disk_stall::DiskMonitor;

@@ -160,6 +160,19 @@ pub fn has_concurrency_limit(view: &(impl View + ?Sized), claim: &Claim) -> bool
     })
 }
 
+/// Whether a queue has a limit that its states share.
+pub fn has_shared_limit(view: &(impl View + ?Sized), queue: &str) -> bool {
+    let controls = view.controls();
+    let settings = controls.get(queue).map(|control| &control.settings);
+    controls.limits().for_queue(queue).next().is_some()
+        || settings.is_some_and(|it| {
+            it.max_in_flight > 0
+                || it.max_in_flight_per_group > 0
+                || it.max_claims_per_s > 0
+                || !it.order_by.is_empty()
+        })
+}
+
 /// The size in a response of the largest task that is first in one of a claim's queues; 0 if they are empty.
 ///
 /// # Errors

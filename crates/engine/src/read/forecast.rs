@@ -20,6 +20,9 @@ use crate::store::{StoreError, View, limit_capacity};
 
 type Result<T = ()> = std::result::Result<T, StoreError>;
 
+/// The states for which claims are waiting, by queue.
+pub type AwaitedStates = BTreeMap<Name, Vec<String>>;
+
 /// The maximum number of tasks that a forecast examines.
 const MAX_EXAMINED: usize = 256;
 /// A payload may come from the disk, so this many of its bytes count as another task.
@@ -37,13 +40,16 @@ pub struct Forecast<'a, V> {
     taken: BTreeMap<(Name, Name), i64>,
     /// How many of a join's or parent's dependencies end.
     resolved: BTreeMap<Uuid, u64>,
+    /// The states with waiting claims, in the queues whose stages compete for a limit.
+    awaited: &'a AwaitedStates,
 }
 
 impl<'a, V: View> Forecast<'a, V> {
     /// Starts a forecast from the applied state.
-    pub fn new(view: &'a V, now: Now) -> Self {
+    pub fn new(view: &'a V, now: Now, awaited: &'a AwaitedStates) -> Self {
         Self {
             view,
+            awaited,
             now: now.at_least(view.header().now),
             budget: MAX_EXAMINED,
             lanes: BTreeMap::new(),
@@ -66,17 +72,17 @@ impl<'a, V: View> Forecast<'a, V> {
                     self.complete(complete)?;
                 }
             }
-            Kind::Fail(fail) => drop(self.end_lease(&fail.target)?),
+            Kind::Fail(fail) => drop(self.end_lease(&fail.target, None)?),
             Kind::Update(update) => {
                 let task = self.find(&update.target, "", "")?;
                 if let Some(task) = task.filter(|task| *task.current_state != *update.new_state) {
-                    self.end_lease(&update.target)?;
+                    self.end_lease(&update.target, Some(&update.new_state))?;
                     self.admit(&task, &update.new_state)?;
                 }
             }
             Kind::Suspend(suspend) => {
                 if !suspend.keeps_lease {
-                    self.end_lease(&suspend.target)?;
+                    self.end_lease(&suspend.target, None)?;
                 }
                 let waits = suspend.waits.iter();
                 self.submit(waits.filter_map(|wait| wait.child.as_ref()), None)?;
@@ -156,7 +162,7 @@ impl<'a, V: View> Forecast<'a, V> {
     }
 
     fn complete(&mut self, complete: &Complete) -> Result {
-        let Some(task) = self.end_lease(&complete.target)? else {
+        let Some(task) = self.end_lease(&complete.target, None)? else {
             return Ok(());
         };
         let next = complete.further_tasks.iter().chain(&complete.next_task);
@@ -205,21 +211,26 @@ impl<'a, V: View> Forecast<'a, V> {
     }
 
     /// Passes the concurrency that a lease holds to the next task.
-    fn end_lease(&mut self, target: &Option<Target>) -> Result<Option<Arc<Task>>> {
+    fn end_lease(
+        &mut self,
+        target: &Option<Target>,
+        moved_to: Option<&str>,
+    ) -> Result<Option<Arc<Task>>> {
         let found = self.find(target, "", "")?;
         let (view, controls) = (self.view, self.view.controls());
         let task = found.as_ref().filter(|task| task.is_in_flight());
         let Some(task) = task.filter(|_| !controls.is_empty()) else {
             return Ok(found);
         };
-        let own_lane = (task.queue.clone(), task.auto_target_state.clone());
+        let (state, is_heir) = self.next_stage(task, moved_to)?;
+        let next_lane = (task.queue.clone(), state);
         let (mut is_limited, mut next) = (false, None);
         if controls
             .get(&task.queue)
             .is_some_and(|control| control.settings.max_in_flight > 0)
         {
             is_limited = true;
-            next = (view.claimable(&own_lane.0, &own_lane.1) > 0).then(|| own_lane.clone());
+            next = (view.claimable(&next_lane.0, &next_lane.1) > 0).then(|| next_lane.clone());
         }
         for (scope, depth, limit) in controls.measures(&task.queue) {
             let Some(key) = group_key::prefix(&task.extras.group, depth) else {
@@ -239,20 +250,36 @@ impl<'a, V: View> Forecast<'a, V> {
                     }
                     _ => {
                         let mut queues = limit.iter().flat_map(|limit| &limit.kept.queues);
-                        let queue = queues.find(|queue| view.claimable(queue, &own_lane.1) > 0);
-                        queue.map(|queue| (queue.as_str().into(), own_lane.1.clone()))
+                        let queue = queues.find(|queue| view.claimable(queue, &next_lane.1) > 0);
+                        queue.map(|queue| (queue.as_str().into(), next_lane.1.clone()))
                     }
                 };
-                next = lane.or(Some(own_lane.clone()));
+                next = lane.or(Some(next_lane.clone()));
             }
         }
-        match next {
+        match next.filter(|_| !is_heir) {
             Some(lane) if self.is_paused(&lane.0) => {}
             Some(lane) => *self.lanes.entry(lane).or_default() += 1,
             None if is_limited => self.take(&task.queue, &task.extras.group, -1),
             None => {}
         }
         Ok(found)
+    }
+
+    /// The stage that gets the capacity of a lease, and whether the task itself takes it there after its move.
+    fn next_stage(&self, task: &Task, moved_to: Option<&str>) -> Result<(Name, bool)> {
+        let mut firsts = Vec::new();
+        for state in self.awaited.get(&task.queue).into_iter().flatten() {
+            let first = self.view.next_waiting(&task.queue, state, None)?;
+            firsts.extend(first.map(|first| (first.claim_order(), state, false)));
+            if moved_to == Some(state) {
+                firsts.push((task.claim_order(), state, true));
+            }
+        }
+        Ok(match firsts.into_iter().min() {
+            Some((_, state, is_heir)) => (state.as_str().into(), is_heir),
+            None => (task.auto_target_state.clone(), false),
+        })
     }
 
     fn admit(&mut self, task: &Task, state: &str) -> Result {

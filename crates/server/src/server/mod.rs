@@ -145,6 +145,7 @@ async fn serve(
         shutdown.await;
         systemd::notify("STOPPING=1");
         tracing::info!("graceful shutdown started; finishing calls in flight");
+        node.pending_releases().begin_shutdown();
         // Calls are still served during the transfer, so that the change of leader loses no response.
         node.transfer_leadership().await;
     };
@@ -156,7 +157,9 @@ async fn serve(
         }
         () = told => {
             node.health().set(Health::Draining);
-            calls.shut_down().await
+            let served = calls.shut_down().await;
+            node.pending_releases().finish().await;
+            served
         }
     };
     futures::future::join(shut_down(&node), traces::flush()).await;

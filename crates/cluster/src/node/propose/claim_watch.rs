@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
+use super::pending_releases::PendingRelease;
 use crate::proto::durable::RequestKey;
 use crate::queue::Outcome;
 
@@ -17,22 +18,28 @@ pub struct Lease {
 }
 
 /// The leases and the idempotency key of a claim.
-pub struct Unreceived(pub Vec<Lease>, pub Option<RequestKey>);
+pub struct Unreceived(pub Vec<Lease>, pub Option<RequestKey>, pub PendingRelease);
 
 /// Collects the tasks of one call.
 pub struct ClaimWatch {
     key: Option<RequestKey>,
     undelivered: Mutex<Vec<Lease>>,
     reports: mpsc::UnboundedSender<Unreceived>,
+    pending: PendingRelease,
 }
 
 impl ClaimWatch {
-    pub(super) fn new(key: Option<RequestKey>, reports: mpsc::UnboundedSender<Unreceived>) -> Self {
+    pub(super) fn new(
+        key: Option<RequestKey>,
+        reports: mpsc::UnboundedSender<Unreceived>,
+        pending: PendingRelease,
+    ) -> Self {
         let undelivered = Mutex::default();
         Self {
             key,
             undelivered,
             reports,
+            pending,
         }
     }
 
@@ -56,7 +63,10 @@ impl Drop for ClaimWatch {
         let leases = std::mem::take(self.undelivered.get_mut());
         if !leases.is_empty() {
             // The receiver ends only with the process.
-            drop(self.reports.send(Unreceived(leases, self.key.take())));
+            drop(
+                self.reports
+                    .send(Unreceived(leases, self.key.take(), self.pending.clone())),
+            );
         }
     }
 }

@@ -33,6 +33,7 @@ mod forwarder;
 mod group_commit;
 mod orderer;
 mod pacing;
+mod pending_releases;
 mod proposal;
 mod proposer;
 mod unreceived_claims;
@@ -46,6 +47,7 @@ use crate::raft::Raft;
 use crate::raft::network::peers::Peers;
 pub use claim_watch::ClaimWatch;
 pub use orderer::WakeClaims;
+pub use pending_releases::PendingReleases;
 pub use proposer::{Proposer, leader_timeout};
 pub use unreceived_claims::ClaimWatcher;
 

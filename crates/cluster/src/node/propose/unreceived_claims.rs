@@ -7,6 +7,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use super::claim_watch::{ClaimWatch, Unreceived};
+use super::pending_releases::PendingReleases;
 use super::proposer::Proposer;
 use crate::proto::durable::{Command, RequestKey, Target, UndoClaim, command::Kind};
 use crate::{background, clock};
@@ -18,7 +19,10 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_OUTAGE: Duration = Duration::from_secs(300);
 
 /// Creates watches, and undoes the claims that they report. Each report has its own leases, which bounds their number.
-pub struct ClaimWatcher(mpsc::UnboundedSender<Unreceived>);
+pub struct ClaimWatcher {
+    reports: mpsc::UnboundedSender<Unreceived>,
+    pub releases: PendingReleases,
+}
 
 impl ClaimWatcher {
     pub fn start(proposer: Proposer) -> Self {
@@ -28,20 +32,29 @@ impl ClaimWatcher {
                 background::spawn(undo(proposer.clone(), claim));
             }
         });
-        Self(sender)
+        Self {
+            reports: sender,
+            releases: PendingReleases::default(),
+        }
     }
 
     pub fn watch(&self, key: Option<RequestKey>) -> Arc<ClaimWatch> {
-        Arc::new(ClaimWatch::new(key, self.0.clone()))
+        Arc::new(ClaimWatch::new(
+            key,
+            self.reports.clone(),
+            self.releases.begin(),
+        ))
     }
 }
 
-async fn undo(proposer: Proposer, Unreceived(leases, claim_key): Unreceived) {
+async fn undo(proposer: Proposer, Unreceived(leases, claim_key, mut pending): Unreceived) {
     if let Some(key) = &claim_key {
         let timeouts = leases.iter().filter(|lease| lease.timeout_s > 0);
         let halves = timeouts.map(|lease| Duration::from_secs(lease.timeout_s.unsigned_abs()) / 2);
         let window = Duration::from_nanos(key.window_ns.unsigned_abs());
-        sleep(halves.fold(RETRY_GRACE.min(window), Duration::min)).await;
+        pending
+            .sleep(halves.fold(RETRY_GRACE.min(window), Duration::min))
+            .await;
     }
     let leases = leases.into_iter().map(|lease| Target {
         uuid: lease.uuid.as_bytes().to_vec().into(),

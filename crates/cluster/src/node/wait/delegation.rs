@@ -29,11 +29,12 @@ use super::delivery_budget::DeliveryBudget;
 use super::delivery_pool::DeliveryPermit;
 use super::dispatcher::Dispatcher;
 use super::notice::WaitNotice;
+use super::rivals::Rivals;
 use super::tickets::{Ticket, Turn};
 use crate::background;
 use crate::node::error::NodeError;
 use crate::node::health::HealthState;
-use crate::node::propose::Proposer;
+use crate::node::propose::{PendingReleases, Proposer};
 use crate::proto::durable::{
     ClaimTasks, Command, Fence, Fenced, Release, Target, command::Kind, fenced::Action,
 };
@@ -41,8 +42,9 @@ use crate::proto::peer::{WaitWake, wait_wake::Stage};
 use crate::queue::{Outcome, fence_key, fence_of};
 use crate::raft::Leadership;
 use crate::raft::network::wait_stream::{FollowerClaims, WakeSender};
-use crate::store::Store;
 use crate::store::rows::Task;
+use crate::store::{Store, View};
+use corndogs_protocol::version;
 
 /// How long a follower waits for the grant of a claim that it has applied.
 const GRANT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -56,6 +58,7 @@ pub struct Delegations {
     pub store: Store,
     pub health: Arc<HealthState>,
     pub deliveries: Arc<DeliveryBudget>,
+    pub releases: PendingReleases,
 }
 
 impl Delegations {
@@ -159,19 +162,20 @@ impl Delegations {
             mut steps,
         } = follower;
         let (wake, mut woken) = mpsc::unbounded_channel();
-        let wake = Box::new(move |ticket, tasks| _ = wake.send((ticket, tasks)));
+        let wake = Box::new(move |message| _ = wake.send(message));
         let session = leader
             .begin_session(term, id.id(), wake)
             .ok_or_else(no_leader)?;
+        let rivals = leader.rivals().clone();
         background::spawn(async move {
             let (mut claims, mut unaccepted) = (BTreeMap::new(), BTreeMap::new());
             loop {
                 tokio::select! {
                     biased;
                     wakeup = woken.recv() => {
-                        let Some((ticket, tasks)) = wakeup else { return };
-                        let wake = WaitWake { ticket, tasks, ..WaitWake::default() };
-                        match claims.remove(&ticket).flatten().and_then(|claim: Box<Fenced>| self.admit(*claim, tasks)) {
+                        let Some(wake) = wakeup else { return };
+                        let WaitWake { ticket, tasks, .. } = wake;
+                        match claims.remove(&ticket).flatten().and_then(|claim: Box<Fenced>| self.admit(*claim, tasks, &rivals)) {
                             Some(claim) => {
                                 unaccepted.insert(ticket, self.claim(claim, wake, wakes.clone()));
                             }
@@ -201,11 +205,19 @@ impl Delegations {
     }
 
     /// Reduces a delegated claim to its share of the tasks, and reserves its memory. `None` leaves it to the follower.
-    fn admit(&self, mut claim: Fenced, tasks: u32) -> Option<(Fenced, DeliveryPermit)> {
+    fn admit(
+        &self,
+        mut claim: Fenced,
+        tasks: u32,
+        rivals: &Rivals,
+    ) -> Option<(Fenced, DeliveryPermit)> {
         let Some(Action::Claim(batch)) = &mut claim.action else {
             return None;
         };
         batch.max_tasks = batch.max_tasks.min(tasks);
+        if self.store.lock().has(version::STAGE_ORDER) {
+            batch.next.iter_mut().for_each(|next| rivals.name_in(next));
+        }
         let demand = self.deliveries.stream_demand(batch);
         if demand.is_contended || !self.health.accepts_all_writes() {
             return None;
@@ -217,7 +229,11 @@ impl Delegations {
     fn claim(
         &self,
         (claim, memory): (Fenced, DeliveryPermit),
-        wake: WaitWake,
+        WaitWake {
+            ticket,
+            tasks: share,
+            ..
+        }: WaitWake,
         wakes: WakeSender,
     ) -> oneshot::Sender<()> {
         let this = self.clone();
@@ -228,14 +244,17 @@ impl Delegations {
                 stage: stage.into(),
                 tasks,
                 number: fence.number,
-                ..wake
+                ticket,
+                awaited: None,
             });
         };
         send(Stage::Claiming, 0);
         let (accept, accepted) = oneshot::channel();
+        let pending = self.releases.begin();
         background::spawn(async move {
+            let _pending = pending;
             let Ok(Outcome::Tasks(tasks)) = outcome.await else {
-                return send(Stage::Woken, wake.tasks);
+                return send(Stage::Woken, share);
             };
             let tasks = Vec::from_iter(tasks.iter().map(|task| -> &Task { task }));
             let _memory = this.deliveries.settle(Some(memory), tasks.iter().copied());

@@ -9,15 +9,17 @@ use tokio::sync::Notify;
 
 use super::lane_capacity::LaneCapacity;
 use super::notice::WaitNotice;
+use super::rivals::{self, Rivals};
 use super::wait_lists::{WaitLists, Wakeup};
 use crate::background;
 use crate::clock::{self, Clock};
-use crate::proto::durable::Command;
+use crate::proto::durable::{AwaitedStates, Command};
+use crate::proto::peer::WaitWake;
 use crate::raft::{Leadership, Raft};
 use crate::read::forecast::Forecast;
-use crate::store::Store;
-use crate::store::claim_wakeups::ClaimWakeups;
+use crate::store::claim_wakeups::{ClaimWakeups, Lane};
 use crate::store::rows::Name;
+use crate::store::{Store, View};
 
 /// A wakeup that is neither used nor released within this time goes to another node's claim, since its own node is
 /// presumed to hang.
@@ -25,8 +27,8 @@ const WAKEUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often to check the wait lists while any node has a session.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Wakes a claim. The arguments are its ticket on its node, and its share of the tasks.
-pub type Wake = Box<dyn Fn(u64, u32) + Send>;
+/// Sends a node a wakeup, or a queue's awaited states.
+pub type Wake = Box<dyn Fn(WaitWake) + Send>;
 
 /// This node's wait lists, which are used while it is the leader; clones share them.
 #[derive(Clone)]
@@ -38,6 +40,7 @@ struct Inner {
     store: Store,
     clock: Arc<Clock>,
     current: Mutex<TermState>,
+    rivals: Rivals,
     /// Signals that a node has begun a session.
     joined: Notify,
     /// Signals that a queue will allow more claims earlier than the next check.
@@ -50,6 +53,7 @@ struct TermState {
     term: u64,
     lines: WaitLists,
     wakes: BTreeMap<u64, Wake>,
+    rivals: Rivals,
     /// The queues that will allow more claims merely because time passes, and when (steady time).
     paced: BTreeMap<Name, i64>,
 }
@@ -57,11 +61,13 @@ struct TermState {
 impl Dispatcher {
     /// Starts watching for leader changes and for tasks that become claimable.
     pub fn start(raft: &Raft, store: Store, clock: Arc<Clock>) -> Self {
+        let current = TermState::default();
         let leader = Self {
             inner: Arc::new(Inner {
                 store,
                 clock,
-                current: Mutex::default(),
+                rivals: current.rivals.clone(),
+                current: Mutex::new(current),
                 joined: Notify::new(),
                 sooner: Notify::new(),
             }),
@@ -85,6 +91,9 @@ impl Dispatcher {
             current.term = term;
         }
         let session = current.lines.begin_session(node);
+        for (queue, states) in current.rivals.lock().iter() {
+            wake(announcement(queue, states));
+        }
         current.wakes.insert(node, wake);
         self.inner.joined.notify_one();
         Some(NodeSession {
@@ -92,6 +101,11 @@ impl Dispatcher {
             node,
             session,
         })
+    }
+
+    /// The awaited states, which are known here only while this node is the leader.
+    pub fn rivals(&self) -> &Rivals {
+        &self.inner.rivals
     }
 
     /// Wakes claims for the tasks that the next entry's commands will make claimable. Returns whether there were any.
@@ -102,7 +116,8 @@ impl Dispatcher {
         }
         let lanes = {
             let state = self.inner.store.lock();
-            let mut forecast = Forecast::new(&*state, self.inner.clock.now());
+            let awaited = current.rivals.lock();
+            let mut forecast = Forecast::new(&*state, self.inner.clock.now(), &awaited);
             let mut kinds = commands.filter_map(|command| command.kind);
             // The entry encounters a store error itself.
             let _ = kinds.try_for_each(|kind| forecast.add(&kind));
@@ -146,9 +161,14 @@ impl Dispatcher {
                 return;
             }
             let now = self.inner.clock.now();
+            current.update_rivals(&*state);
+            let awaited = self.inner.rivals.lock();
             let TermState { lines, paced, .. } = current;
             let before = paced.values().min().copied();
-            let room = |lane: &_| LaneCapacity::compute(&*state, lane, now, paced);
+            let room = |lane: &Lane| {
+                let rivals = awaited.get(&lane.0).map_or(&[][..], Vec::as_slice);
+                LaneCapacity::compute(&*state, lane, rivals, now, paced)
+            };
             let turns = lines.issue_wakeups(clock::monotonic(), room);
             let soonest = paced.values().min();
             if soonest.is_some_and(|soonest| before.is_none_or(|before| *soonest < before)) {
@@ -198,7 +218,23 @@ impl Dispatcher {
 impl TermState {
     fn wake(&self, turn: Wakeup, tasks: u32) {
         if let Some(wake) = self.wakes.get(&turn.node) {
-            wake(turn.ticket, tasks);
+            wake(WaitWake {
+                ticket: turn.ticket,
+                tasks,
+                ..WaitWake::default()
+            });
+        }
+    }
+
+    fn update_rivals(&mut self, view: &impl View) {
+        for queue in self.lines.take_changed_queues() {
+            let states = rivals::awaited_states(view, &self.lines, &queue);
+            if self.rivals.set(&queue, &states) {
+                self.lines.mark_queue_due(&queue);
+                for wake in self.wakes.values() {
+                    wake(announcement(&queue, &states));
+                }
+            }
         }
     }
 
@@ -207,6 +243,15 @@ impl TermState {
         self.lines.clear();
         self.wakes.clear();
         self.paced.clear();
+        self.rivals.lock().clear();
+    }
+}
+
+fn announcement(queue: &Name, states: &[String]) -> WaitWake {
+    let (queue, states) = (queue.to_string(), states.to_vec());
+    WaitWake {
+        awaited: Some(AwaitedStates { queue, states }),
+        ..WaitWake::default()
     }
 }
 

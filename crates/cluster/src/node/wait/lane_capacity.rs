@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::now::Now;
+use crate::queue::limits::stage_order;
 use crate::read::claims::{self, Claimable};
 use crate::store::claim_wakeups::Lane;
 use crate::store::rows::Name;
@@ -25,6 +26,7 @@ impl LaneCapacity {
     pub fn compute(
         view: &impl View,
         (queue, state): &Lane,
+        rivals: &[String],
         now: Now,
         paced: &mut BTreeMap<Name, i64>,
     ) -> Self {
@@ -34,10 +36,17 @@ impl LaneCapacity {
             claims: None,
             next_claim_ns: None,
         };
-        let room = claims::claimable(view, queue, state, now).unwrap_or_else(met_by_claim);
+        let mut room = claims::claimable(view, queue, state, now).unwrap_or_else(met_by_claim);
         if let Some(next_ns) = room.next_claim_ns {
             let first_ns = paced.entry(queue.clone()).or_insert(next_ns);
             *first_ns = next_ns.min(*first_ns);
+        }
+        let is_open = room.tasks > 0 && room.claims != Some(0);
+        if is_open
+            && rivals.len() > 1
+            && must_yield(view, (queue, state), rivals, now).unwrap_or(false)
+        {
+            room.tasks = 0;
         }
         let shared = match room.tasks.min(room.claims.unwrap_or(u64::MAX)) {
             0 => Vec::new(),
@@ -49,6 +58,18 @@ impl LaneCapacity {
             shared,
         }
     }
+}
+
+fn must_yield(
+    view: &impl View,
+    (queue, state): (&str, &str),
+    rivals: &[String],
+    now: Now,
+) -> Result<bool, StoreError> {
+    let first = view.first_ready(queue, state)?;
+    first.map_or(Ok(false), |first| {
+        stage_order::must_yield(view, now, &first, rivals)
+    })
 }
 
 /// The remaining capacity of the unkeyed limits that a queue shares with others. Per-key limits are omitted, since most

@@ -19,7 +19,7 @@ const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Runs until the node stops.
 pub async fn run(tickets: Tickets, leader: Dispatcher, raft: Raft, peers: Peers) {
     loop {
-        while tickets.count() == 0 {
+        while !tickets.needs_session() {
             tickets.wait_for_notices().await;
         }
         tickets.resend_all();
@@ -32,6 +32,7 @@ pub async fn run(tickets: Tickets, leader: Dispatcher, raft: Raft, peers: Peers)
             }
             Leadership::Nobody => {}
         }
+        tickets.forget_rivals();
         raft.leadership_changed(LEADER_POLL_INTERVAL).await;
     }
 }
@@ -45,7 +46,7 @@ async fn run_local_session(
     term: u64,
 ) {
     let called = tickets.clone();
-    let wake = Box::new(move |ticket, tasks| called.wake(ticket, tasks));
+    let wake = Box::new(move |wake| called.receive(&wake));
     let Some(session) = leader.begin_session(term, peers.me().id(), wake) else {
         return;
     };
@@ -85,7 +86,7 @@ async fn run_remote_session(
     loop {
         tokio::select! {
             turn = link.turns.next() => match turn {
-                Some(wake) => tickets.receive(wake),
+                Some(wake) => tickets.receive(&wake),
                 None => return,
             },
             room = link.steps.reserve(), if tickets.has_notices() => match room {

@@ -30,6 +30,7 @@ mod dispatcher;
 mod lane_capacity;
 mod leader_link;
 mod notice;
+mod rivals;
 #[cfg(test)]
 mod tests;
 mod tickets;

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::notice::{WaitNotice, lanes_of};
+use super::rivals::Rivals;
 use crate::clock::Clock;
 use crate::node::error::NodeError;
 use crate::node::health::HealthState;
@@ -44,6 +46,10 @@ struct Inner {
     table: Mutex<TicketTable>,
     /// Signals that there is a notice for the leader.
     news: Notify,
+    /// What the leader has reported in the current session.
+    rivals: Rivals,
+    /// Whether any claim has needed those.
+    needs_rivals: AtomicBool,
 }
 
 #[derive(Default)]
@@ -78,6 +84,8 @@ impl Tickets {
                 health,
                 table: Mutex::default(),
                 news: Notify::new(),
+                rivals: Rivals::default(),
+                needs_rivals: AtomicBool::new(false),
             }),
         }
     }
@@ -102,6 +110,24 @@ impl Tickets {
     /// How many claims wait.
     pub fn count(&self) -> usize {
         self.inner.table.lock().waiting.len()
+    }
+
+    /// Names a claim's rivals. Even a node whose claims never wait needs a session with the leader for that.
+    pub fn name_rivals(&self, claim: &mut Claim) {
+        if !self.inner.needs_rivals.swap(true, Ordering::Relaxed) {
+            self.inner.news.notify_one();
+        }
+        self.inner.rivals.name_in(claim);
+    }
+
+    /// Whether this node needs a session with the leader.
+    pub fn needs_session(&self) -> bool {
+        self.inner.needs_rivals.load(Ordering::Relaxed) || self.count() > 0
+    }
+
+    /// Forgets what the leader has reported, because its session has ended.
+    pub fn forget_rivals(&self) {
+        self.inner.rivals.lock().clear();
     }
 
     /// How many claims wait in the lanes of this one. A claim counts once for each lane.
@@ -146,7 +172,7 @@ impl Tickets {
 
     /// Wakes a claim. If the claim has left, the leader has been or will be notified of that.
     pub fn wake(&self, ticket: u64, tasks: u32) {
-        self.receive(WaitWake {
+        self.receive(&WaitWake {
             ticket,
             tasks,
             ..WaitWake::default()
@@ -154,7 +180,13 @@ impl Tickets {
     }
 
     /// Handles a message from the leader.
-    pub fn receive(&self, wake: WaitWake) {
+    pub fn receive(&self, wake: &WaitWake) {
+        if let Some(awaited) = &wake.awaited {
+            self.inner
+                .rivals
+                .set(&awaited.queue.as_str().into(), &awaited.states);
+            return;
+        }
         let mut table = self.inner.table.lock();
         let Some(waiting) = table.waiting.get_mut(&wake.ticket) else {
             return;

@@ -6,8 +6,8 @@
 //! The rule: the first claim in a list gets a wakeup, and leaves all its lists, as long as the lane has more claimable
 //! tasks than pending wakeups, and the queue allows more claims than it has pending wakeups. The rule depends on the
 //! current state, not on past events, so no wakeup is lost. A list is checked whenever the rule may have become true
-//! for it. Queues that share a limit also share its wakeups, so one released unit wakes one claim. This module uses no
-//! clock and no IO.
+//! for it. Queues that share a limit also share its wakeups, so one released unit wakes one claim. A lane that must
+//! yield to another stage counts as empty (`rivals`). This module uses no clock and no IO.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -36,6 +36,8 @@ pub struct WaitLists {
     nodes: BTreeMap<u64, NodeClaims>,
     /// The lanes to check, because a wakeup may be due there.
     due: BTreeSet<Lane>,
+    /// The queues whose lists have lost a claim or a wakeup.
+    shrunk: BTreeSet<Name>,
     /// The limits that several queues share, by number, while wakeups are pending for their tasks.
     shared: HashMap<u64, SharedLimit>,
     last_session: u64,
@@ -185,6 +187,10 @@ impl WaitLists {
                 })
             })
             .collect();
+        if !overdue.is_empty() {
+            // Other stages may have yielded to the claims of those nodes.
+            self.mark_all_due();
+        }
         for Wakeup { node, ticket } in overdue {
             self.remove(node, ticket);
             if let Some(node) = self.nodes.get_mut(&node) {
@@ -205,7 +211,27 @@ impl WaitLists {
 
     /// Whether a wakeup may be due.
     pub fn is_due(&self) -> bool {
-        !self.due.is_empty()
+        !self.due.is_empty() || !self.shrunk.is_empty()
+    }
+
+    /// The queues whose awaited states may have changed since the last call.
+    pub fn take_changed_queues(&mut self) -> BTreeSet<Name> {
+        let mut queues = std::mem::take(&mut self.shrunk);
+        queues.extend(self.due.iter().map(|(queue, _)| queue.clone()));
+        queues
+    }
+
+    /// The states of a queue that have a pending wakeup, or a claim that can get one.
+    pub fn awaited_states<'a>(&'a self, queue: &'a Name) -> impl Iterator<Item = &'a Name> {
+        let is_served = |waiting: &WaitList| {
+            waiting.turns > 0 || waiting.places.keys().any(|node| self.is_responsive(*node))
+        };
+        let lists = self.lists_of_queue(queue);
+        lists.filter_map(move |(lane, waiting)| is_served(waiting).then_some(&lane.1))
+    }
+
+    fn is_responsive(&self, node: u64) -> bool {
+        self.nodes.get(&node).is_some_and(|node| !node.is_silent)
     }
 
     /// Issues the wakeups that are now due, in order. `room` returns how many tasks in a lane are claimable, and how
@@ -259,10 +285,10 @@ impl WaitLists {
                 return None;
             }
         }
-        let speaks = |node: &u64| self.nodes.get(node).is_some_and(|node| !node.is_silent);
         let firsts = waiting.places.iter().filter_map(|(node, places)| {
             let (since_ns, ticket) = places.first()?;
-            speaks(node).then_some((*since_ns, *node, *ticket))
+            self.is_responsive(*node)
+                .then_some((*since_ns, *node, *ticket))
         });
         let (_, node, ticket) = firsts.min()?;
         Some(Wakeup { node, ticket })
@@ -368,6 +394,7 @@ impl WaitLists {
     }
 
     fn drop_if_unused(&mut self, lane: &Lane) {
+        self.shrunk.insert(lane.0.clone());
         let unused = |waiting: &WaitList| waiting.places.is_empty() && waiting.turns == 0;
         if self.lines.get(lane).is_some_and(unused) {
             self.lines.remove(lane);

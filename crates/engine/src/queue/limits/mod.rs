@@ -17,4 +17,5 @@ pub mod rate_limit;
 pub(super) mod regroup;
 pub(super) mod set_limit;
 pub(super) mod set_queue;
+pub mod stage_order;
 pub mod uncounted;

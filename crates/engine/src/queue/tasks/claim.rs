@@ -10,7 +10,7 @@ use crate::queue::base::step::Step;
 use crate::queue::handlers::reports;
 use crate::queue::limits::fair_queues::{self, Selection};
 use crate::queue::limits::queue_weights::QueueWeights;
-use crate::queue::limits::{consumption, oversized, queue_limits};
+use crate::queue::limits::{consumption, oversized, queue_limits, stage_order};
 use crate::queue::maintenance::start_deadline;
 use crate::queue::rules::{declined, return_state, skipped, stage, suspects, transition};
 use crate::queue::{Outcome, TaskRow};
@@ -125,7 +125,12 @@ pub(crate) fn candidate_in(
     claim: &Claim,
     queue: &str,
 ) -> Result<Option<Arc<Task>>, StoreError> {
-    let claimable = next_claimable_in(view, now, queue, &claim.current_state)?;
+    let mut claimable = next_claimable_in(view, now, queue, &claim.current_state)?;
+    if let Some(task) = &claimable
+        && stage_order::must_yield(view, now, task, stage_order::rivals_in(claim, queue))?
+    {
+        claimable = None;
+    }
     let Some(declined) = declined::find_for(view, now, claim, queue)? else {
         return Ok(claimable);
     };

@@ -116,6 +116,7 @@ impl Translator {
             confirms_late_tasks: false,
             needs_previous: false,
             only_replays: false,
+            rivals: Vec::new(),
             reports_lost_attempts,
             strict_order,
         })

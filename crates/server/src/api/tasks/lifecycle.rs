@@ -24,8 +24,8 @@ use crate::api::request::idempotency::IdempotentRequest;
 use crate::api::request::origin::CallOrigin;
 use crate::api::wire::deadline::max_wait;
 use crate::api::wire::status::{to_status, unexpected_outcome};
-use crate::node::{ClaimCall, WaitTime};
-use crate::proto::durable::{Claim, ClaimTasks, command::Kind};
+use crate::node::{ClaimCall, WaitTime, claim_in};
+use crate::proto::durable::command::Kind;
 use crate::proto::v1alpha1::*;
 use crate::queue::Outcome;
 
@@ -160,14 +160,6 @@ async fn load_claimed(backend: &Backend, outcome: &mut Outcome) -> Result<(), St
         }
     }
     loaded.map_err(to_status)
-}
-
-fn claim_in(command: &mut Kind) -> Option<&mut Claim> {
-    match command {
-        Kind::Claim(claim) => Some(claim),
-        Kind::ClaimTasks(ClaimTasks { next, .. }) => next.as_mut(),
-        _ => None,
-    }
 }
 
 pub async fn update(

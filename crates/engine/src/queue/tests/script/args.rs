@@ -18,7 +18,14 @@ pub fn read_claim(args: &mut ArgumentConsumer) -> Result<durable::Claim> {
         .map(Into::into)
         .collect();
     let default = if queues.is_empty() { "default" } else { "" };
+    let rivals = args
+        .take_key("rivals")
+        .map(|states| durable::AwaitedStates {
+            queue: "default".into(),
+            states: states.split_whitespace().map(Into::into).collect(),
+        });
     Ok(durable::Claim {
+        rivals: Vec::from_iter(rivals),
         queue: args.take_key("queue").unwrap_or(default).into(),
         current_state: args.take_key("state").unwrap_or("submitted").into(),
         override_timeout_s: read_number(args, "timeout")?,

@@ -13,10 +13,12 @@ use crate::read::forecast::Forecast;
 const QUEUES: [&str; 3] = ["default", "other", "children"];
 
 impl Script {
-    /// Applies the open entry, and then claims every claimable task.
-    pub(super) fn check_forecast(&mut self) -> Result<String> {
+    /// Applies the open entry, and then claims every claimable task. `awaited` lists states of the default queue.
+    pub(super) fn check_forecast(&mut self, awaited: &str) -> Result<String> {
         let commands = self.open.take().ok_or("no open entry")?;
-        let mut forecast = Forecast::new(&self.store, self.now);
+        let states = Vec::from_iter(awaited.split_whitespace().map(str::to_owned));
+        let awaited = [("default".into(), states)].into();
+        let mut forecast = Forecast::new(&self.store, self.now, &awaited);
         for kind in commands.iter().filter_map(|command| command.kind.as_ref()) {
             forecast.add(kind)?;
         }

@@ -178,6 +178,7 @@ scripts!(
     schedule_ticks,
     set_clock,
     stage_moves,
+    stage_order,
     stage_steps,
     stages,
     steps_cancel,
@@ -242,7 +243,7 @@ impl Runner for Script {
                 self.open = Some(Vec::new());
                 String::new()
             }
-            "forecast" => self.check_forecast()?,
+            "forecast" => self.check_forecast(args.take_key("awaited").unwrap_or_default())?,
             "batch" => {
                 self.batch = Some(Vec::new());
                 String::new()

@@ -13,7 +13,7 @@ use super::stream::{CLAIM_RETRY_DELAY, StopNotice, WorkerStream};
 use crate::api::tasks::capabilities::queues_of;
 use crate::clock;
 use crate::node::{NodeError, STREAM_CLAIM_BYTES};
-use crate::proto::durable::{Claim, ClaimTasks, command::Kind};
+use crate::proto::durable::{Claim, ClaimTasks};
 use crate::queue::Outcome;
 use crate::store::View;
 
@@ -72,7 +72,7 @@ impl WorkerStream {
         let (wanted, has_free_slots) =
             (u64::from(batch.max_tasks), batch.max_tasks > batch.prefetch);
         let since = clock::monotonic();
-        let outcome = self.backend.node.execute(Kind::ClaimTasks(batch), None);
+        let outcome = self.backend.node.claim_batch(batch);
         self.claims.push_pipelined(wanted, async move {
             let claimed = match or_pause(outcome.await).await {
                 Some(Outcome::Tasks(tasks)) => tasks.len() as u64,

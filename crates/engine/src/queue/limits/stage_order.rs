@@ -1,0 +1,71 @@
+//! Shares a queue's limits between its stages, in the order of their tasks.
+//!
+//! A worker's next claim usually follows the end of its task in the same log entry, so it would always take the capacity
+//! that this frees. A claim therefore names its rivals, the other states that have waiting claims, and leaves them the
+//! capacity that their earlier tasks need. The leader then wakes those claims. A state without workers is never a rival.
+
+use super::queue_limits;
+use crate::now::Now;
+use crate::proto::durable::Claim;
+use crate::store::rows::{Task, group_key};
+use crate::store::{StoreError, View, limit_capacity};
+
+/// The rivals that a claim names for one of its queues.
+pub(crate) fn rivals_in<'a>(claim: &'a Claim, queue: &str) -> &'a [String] {
+    let rivals = claim.rivals.iter().find(|rivals| rivals.queue == queue);
+    rivals.map_or(&[], |rivals| &rivals.states)
+}
+
+/// Whether claiming this task could take the capacity that an earlier task in one of these states needs.
+///
+/// # Errors
+/// If the view can't be read.
+pub fn must_yield(
+    view: &(impl View + ?Sized),
+    now: Now,
+    task: &Task,
+    states: &[String],
+) -> Result<bool, StoreError> {
+    let mut earlier = 0;
+    for state in states
+        .iter()
+        .filter(|state| ***state != *task.current_state)
+    {
+        let first = view.first_ready(&task.queue, state)?;
+        if let Some(first) = first.filter(|first| first.claim_order() < task.claim_order()) {
+            // Counting only those that come earlier would take a scan.
+            earlier += view.claimable(&task.queue, state);
+            if shared_capacity(view, now, task, &first)? <= earlier {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// For how many more claims like these two there is capacity, in the limits and keys that count both.
+fn shared_capacity(
+    view: &(impl View + ?Sized),
+    now: Now,
+    task: &Task,
+    rival: &Task,
+) -> Result<u64, StoreError> {
+    let now_ns = now.at_least(view.header().now).steady_ns;
+    let mut left = queue_limits::claims_left(view, &task.queue, now);
+    for depth in 0.. {
+        let key = group_key::prefix(&task.extras.group, depth);
+        let Some(key) = key.filter(|_| key == group_key::prefix(&rival.extras.group, depth)) else {
+            break;
+        };
+        let capacity = |task: &Task| {
+            let lane = (&task.queue, &*task.current_state);
+            limit_capacity::at_key(view, lane, key, task.costs(), now_ns).map(|it| it.tasks)
+        };
+        // A task that costs nothing takes nothing from its rival.
+        match capacity(task)? {
+            u64::MAX => {}
+            own => left = left.min(own).min(capacity(rival)?),
+        }
+    }
+    Ok(left)
+}
