@@ -13,7 +13,7 @@ from results import OUTCOMES, PartError, Results, read_exclusions
 from runners import capture, run_go, run_libtest, run_node, run_pytest
 from trees import CURRENT, ROOT, TYPESCRIPT, Release, current_binary, link, output
 
-PREVIOUS_RELEASE = "bf564800"
+PREVIOUS_RELEASE = "0e8b93e7"
 SIDEKIQ_TESTS = "tests/python/languages/test_sidekiq.py"
 CONTRACT = "tests/clients"
 PYTHON_TESTS = "clients/python/tests"
