@@ -3,11 +3,13 @@
 //! `tests/formats/N` holds the files written by the first release with cluster version N. To write that directory, run the test
 //! `every_released_version` with `CORNDOGS_NEW_FORMAT=N`, the released binary in `CORNDOGS_BIN`, and the release's `clients`
 //! directory in `CORNDOGS_TEST_OLD_CLIENTS`. That needs a `python3` that has Celery, and the Ruby of `clients/ruby/install.sh`.
+//! Then delete from its JSON files the fields that were added after the release, because they contain only defaults.
 
 mod version_5;
 mod version_6;
 mod version_7;
 mod version_8;
+mod version_9;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -479,6 +481,7 @@ async fn fill_copy(server: &Server, prefix: &'static str) {
     version_6::Fixture::new(server, prefix).await.fill().await;
     fixture.fill().await;
     version_8::Fixture::new(server, prefix).await.fill().await;
+    version_9::Fixture::new(server, prefix).await.fill().await;
     fill_by_frameworks(server, prefix);
     // This takes over a minute, so the statistics also have a finished one.
     fixture.wait_for_incidents().await;
@@ -624,7 +627,11 @@ async fn assert_is_read(version: u32) {
                 version_7::Fixture::new(&server, prefix).await.check().await;
             }
             if version::DUE_ORDER.is_in(version) {
-                version_8::Fixture::new(&server, prefix).await.check().await;
+                let fixture = version_8::Fixture::new(&server, prefix).await;
+                fixture.check(version).await;
+            }
+            if version::RETURN_STATES.is_in(version) {
+                version_9::Fixture::new(&server, prefix).await.check().await;
             }
         };
         tokio::join!(check("snapshot"), check("log"));
@@ -655,6 +662,7 @@ version_tests! {
     6 files_of_version_6_are_read
     7 files_of_version_7_are_read
     8 files_of_version_8_are_read
+    9 files_of_version_9_are_read
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 //! return state that version overwrote.
 
 use corndogs::proto::v1alpha1::*;
+use corndogs::version::RETURN_STATES;
 use serde_json::{Value, json};
 
 use super::version_6::{call, request};
@@ -34,13 +35,13 @@ impl Fixture {
         self.fill_with_overwritten_return_states().await;
     }
 
-    /// Checks that the data still has its effects.
-    pub async fn check(mut self) {
+    /// Checks that the data still has its effects. `version` is the cluster version that wrote it.
+    pub async fn check(mut self, version: u32) {
         self.assert_retry_waits_behind_later_task().await;
         self.assert_handlers_continue().await;
         self.assert_imported_death_is_requeued().await;
         self.assert_caught_error_is_replayed().await;
-        self.assert_tasks_return_to_their_state().await;
+        self.assert_tasks_return_to_their_state(version).await;
     }
 
     async fn submit(&mut self, queue: &str, fields: Value) -> Task {
@@ -154,14 +155,16 @@ impl Fixture {
         wait_for_state(&mut self.base.api, &task, "charging").await;
     }
 
-    async fn assert_tasks_return_to_their_state(&mut self) {
+    async fn assert_tasks_return_to_their_state(&mut self, version: u32) {
         let filter = json!({"queue": self.base.queue("checkpoint")});
         let client = &mut self.base.api.client;
         let running = call!(client, list_tasks, {"filter": filter})
             .tasks
             .remove(0);
         call!(client, fail_task, {"uuid": running.task.unwrap().uuid, "attempt": 1});
-        self.requeue("stranded", "submitted-working-working").await;
+        if !RETURN_STATES.is_in(version) {
+            self.requeue("stranded", "submitted-working-working").await;
+        }
         self.requeue("dead-letter", "dead").await;
         self.requeue("timed-out", "charging").await;
         for queue in ["checkpoint", "stranded", "dead-letter", "timed-out"] {
