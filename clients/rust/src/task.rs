@@ -20,6 +20,9 @@ pub struct Task {
     pub queue: String,
     /// Its state.
     pub state: String,
+    /// The state in which it waits for its workers, or from which it was last claimed if it is running, dead or
+    /// finished. Empty if the server is older than 0.7.0.
+    pub stage: String,
     /// The state that the next claim or timeout puts it in.
     pub auto_target_state: String,
     /// Its payload; empty once the task is archived, unless its queue keeps payloads.
@@ -233,6 +236,7 @@ impl TryFrom<proto::Task> for Task {
             uuid: uuid.map_err(not_one)?,
             queue: task.queue,
             state: task.current_state,
+            stage: task.stage,
             auto_target_state: task.auto_target_state,
             payload: task.payload,
             priority: task.priority,

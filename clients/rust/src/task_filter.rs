@@ -50,6 +50,12 @@ impl TaskFilter {
         self
     }
 
+    /// Requires a [stage](Task::stage), whether the task waits, runs or has died there.
+    pub fn stage(mut self, stage: impl Into<String>) -> Self {
+        self.message.stage = self.condition(stage);
+        self
+    }
+
     /// Requires a unique key. A list then includes finished tasks.
     pub fn unique_key(mut self, key: impl Into<String>) -> Self {
         self.message.unique_key = self.condition(key);
@@ -110,17 +116,10 @@ impl TaskList {
     /// # Errors
     /// [`Error::Invalid`] if the server is too old for the filter or order; the errors of any [`Client`] call.
     pub async fn next_page(&mut self) -> Result<Option<Vec<Task>>, Error> {
-        let is_recent = |filter: &proto::TaskFilter| {
-            !filter.statuses.is_empty() || !filter.unique_key.is_empty()
-        };
-        let needs_capability =
-            !self.request.order.is_empty() || self.request.filter.iter().any(is_recent);
         while !self.has_ended {
             let request = self.request.clone();
             let page = self.client.read(request, NodeClient::list_tasks).await?;
-            if needs_capability && !page.capabilities.iter().any(|name| name == "task_statuses") {
-                return Err(too_old("statuses, unique keys and orders in lists"));
-            }
+            check_capabilities(&self.request, &page.capabilities)?;
             self.has_ended = page.next_page_token.is_empty();
             self.request.page_token = page.next_page_token;
             if !page.tasks.is_empty() {
@@ -133,6 +132,22 @@ impl TaskList {
         }
         Ok(None)
     }
+}
+
+/// An older server ignores the conditions that it doesn't know, and so selects too many tasks.
+fn check_capabilities(request: &ListTasksRequest, capabilities: &[String]) -> Result<(), Error> {
+    let lacks = |name: &str| !capabilities.iter().any(|other| other == name);
+    let filter = request.filter.as_ref();
+    let needs_statuses = !request.order.is_empty()
+        || filter
+            .is_some_and(|filter| !filter.statuses.is_empty() || !filter.unique_key.is_empty());
+    if needs_statuses && lacks("task_statuses") {
+        return Err(too_old("statuses, unique keys and orders in lists"));
+    }
+    if filter.is_some_and(|filter| !filter.stage.is_empty()) && lacks("stages") {
+        return Err(too_old("filters by stage"));
+    }
+    Ok(())
 }
 
 #[derive(Clone, Copy)]
@@ -262,4 +277,20 @@ fn too_old(feature: &str) -> Error {
     Error::Invalid(format!(
         "the server is too old to support {feature}; upgrade all nodes"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filter_by_stage_requires_the_capability() {
+        let request = ListTasksRequest {
+            filter: Some(TaskFilter::of("orders").stage("paid").message),
+            ..Default::default()
+        };
+        let rejected = check_capabilities(&request, &["task_statuses".into()]);
+        assert!(matches!(rejected, Err(Error::Invalid(why)) if why.contains("stage")));
+        assert!(check_capabilities(&request, &["stages".into()]).is_ok());
+    }
 }

@@ -20,6 +20,8 @@ pub struct Update {
     timeout: Option<Duration>,
     payload: Bytes,
     priority: Option<i64>,
+    /// `None` if the caller has not decided.
+    pub(crate) clears_steps: Option<bool>,
 }
 
 impl Update {
@@ -31,6 +33,7 @@ impl Update {
             timeout: None,
             payload: Bytes::new(),
             priority: None,
+            clears_steps: None,
         }
     }
 
@@ -68,6 +71,20 @@ impl Update {
         self
     }
 
+    /// Deletes the task's durable steps if it moves to another stage, so that the next handler doesn't replay them.
+    /// Unread signals and messages stay. Servers up to 0.6.0 keep the steps.
+    pub fn clear_steps(mut self) -> Self {
+        self.clears_steps = Some(true);
+        self
+    }
+
+    /// Keeps the task's durable steps: a step of the next stage returns the saved value of its name instead of running.
+    /// This is the default, but a worker logs a warning unless it is chosen explicitly.
+    pub fn keep_steps(mut self) -> Self {
+        self.clears_steps = Some(false);
+        self
+    }
+
     /// Builds the request, with the task's current state and attempt as preconditions.
     pub(crate) fn into_request(self, task: &Task) -> UpdateTaskRequest {
         UpdateTaskRequest {
@@ -76,6 +93,7 @@ impl Update {
             timeout: self.timeout.map_or(0, to_s),
             payload: self.payload,
             priority: self.priority.unwrap_or(task.priority),
+            clear_steps: self.clears_steps == Some(true),
             ..task.into()
         }
     }

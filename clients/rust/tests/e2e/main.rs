@@ -14,6 +14,7 @@ mod joins;
 mod leases;
 mod limits;
 mod log;
+mod moves;
 mod options;
 mod replays;
 mod results;

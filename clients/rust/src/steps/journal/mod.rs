@@ -155,6 +155,10 @@ impl Journal {
         self.state().ledger.has_progress
     }
 
+    pub fn has_values(&self) -> bool {
+        self.task.step_count > 0 || !self.state().ledger.steps.is_empty()
+    }
+
     pub fn replays_last_attempt(&self) -> bool {
         self.state().ledger.replays_last_attempt
     }
@@ -208,8 +212,7 @@ impl Journal {
 
     /// The signals for a completion to report.
     pub fn read_signals(&self, has_next_task: bool) -> Option<ReadSignals> {
-        let has_values = self.task.step_count > 0 || !self.state().ledger.steps.is_empty();
-        ((has_values || has_next_task) && self.has_recovery()).then(|| ReadSignals {
+        ((self.has_values() || has_next_task) && self.has_recovery()).then(|| ReadSignals {
             names: self.state().ledger.read_signals.iter().cloned().collect(),
         })
     }

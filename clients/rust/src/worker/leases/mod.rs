@@ -20,6 +20,7 @@ use crate::steps::{Halt, Journal, StepOptions};
 use crate::task_requests::progress_request;
 use crate::{Error, Task};
 
+mod moves;
 mod outcomes;
 mod reports;
 
@@ -206,8 +207,10 @@ impl HeldTask {
             self.follow_handler();
         }
         if let Some(log) = &self.job.log {
-            let has_completed = end == TaskEnd::Completed && !self.job.journal.is_canceling();
-            self.session.logs.end(log, has_completed);
+            let has_succeeded = matches!(end, TaskEnd::Completed | TaskEnd::Moved);
+            self.session
+                .logs
+                .end(log, has_succeeded && !self.job.journal.is_canceling());
         }
         end
     }

@@ -10,7 +10,7 @@ use super::{HeldTask, PROGRESS_INTERVAL};
 use crate::convert::{to_s, truncate_utf8};
 use crate::failure::{MAX_MESSAGE_BYTES, MAX_RETRY_S};
 use crate::proto::work_act::Act;
-use crate::proto::{CompleteTaskRequest, ReleaseCause, ReleaseTaskRequest, RetryBackoff};
+use crate::proto::{ReleaseCause, ReleaseTaskRequest, RetryBackoff};
 use crate::steps::Uncaught;
 use crate::task_requests::{complete_request, extend_request};
 use crate::worker::handler::Fault;
@@ -54,14 +54,7 @@ impl HeldTask {
                 }
                 self.complete(None, parts).await?
             }
-            Outcome::Move(update) => {
-                let (act, end) = (
-                    Act::Update(update.into_request(&self.task)),
-                    self.interrupted(),
-                );
-                self.session.send_until(&self.task, act, end).await?;
-                TaskEnd::Moved
-            }
+            Outcome::Move(update) => self.move_task(update).await?,
             Outcome::Retry { after } => {
                 let mut failure = Failure::because("the handler requested a retry");
                 // An explicit delay is at least a second, but nothing else overrides the task's own backoff.
@@ -106,28 +99,39 @@ impl HeldTask {
         } else if count > 1 && !session.takes_further_tasks(&self.task).await? {
             "submitting several tasks on completion is not supported: this server, or another node of its cluster, is too old".into()
         } else {
-            return self.send_completion(request).await;
+            self.send_success(Act::Complete(request)).await?;
+            return Ok(TaskEnd::Completed);
         };
         Err(Error::Invalid(problem))
     }
 
-    /// Finished work outlasts an outage of any length, unless the task has been claimed again.
-    async fn send_completion(&self, mut request: CompleteTaskRequest) -> Result<TaskEnd, Error> {
+    /// Sends a completion or a move. Finished work outlasts an outage of any length, unless the task has been claimed
+    /// again.
+    pub(super) async fn send_success(&self, mut act: Act) -> Result<(), Error> {
         let has_expired = || self.has_expired.load(Ordering::Relaxed);
+        // Such a move is repeated unchanged, so that its idempotency key reveals whether it has taken effect.
+        let mut may_have_moved = false;
+        let mut requires_state = true;
         loop {
-            if has_expired() {
+            if has_expired() && !may_have_moved {
                 // A timeout changes the task's state, but only a claim changes its attempt.
-                request.current_state.clear();
+                match &mut act {
+                    Act::Complete(request) => request.current_state.clear(),
+                    Act::Update(request) => request.current_state.clear(),
+                    _ => {}
+                }
+                requires_state = false;
             }
-            let (session, act) = (&self.session, Act::Complete(request.clone()));
-            let sent = session.send_until(&self.task, act, self.interrupted());
+            let session = &self.session;
+            let sent = session.send_until(&self.task, act.clone(), self.interrupted());
             let Err(error) = sent.await else {
-                return Ok(TaskEnd::Completed);
+                return Ok(());
             };
             let is_outage = matches!(error, Error::Unavailable { .. }) && !error.is_temporary();
+            may_have_moved = is_outage && matches!(act, Act::Update(_));
             if is_outage && !session.stopping.is_cancelled() {
                 tokio::time::sleep(RESEND_DELAY).await;
-            } else if !error.is_lost() || !has_expired() || request.current_state.is_empty() {
+            } else if !error.is_lost() || !has_expired() || !requires_state {
                 return Err(error);
             }
         }

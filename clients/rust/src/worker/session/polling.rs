@@ -8,8 +8,8 @@ use tonic::Code;
 use super::{MAX_BACKOFF, Session, abandoned};
 use crate::Error;
 use crate::error::retry_after;
-use crate::proto::WorkAnswer;
 use crate::proto::work_act::Act;
+use crate::proto::{UpdateTaskRequest, WorkAnswer};
 use crate::retry::{CallPolicy, NodeClient, jittered};
 use crate::worker::MAX_CLAIMED;
 
@@ -71,6 +71,16 @@ impl Session {
         Ok(())
     }
 
+    /// Every try of the same request has the same idempotency key, even after the client has given up on a call.
+    async fn send_move(&self, request: UpdateTaskRequest) -> Result<(), Error> {
+        let (uuid, attempt) = (&request.uuid, request.attempt);
+        let is_late = request.current_state.is_empty();
+        let call = CallPolicy::with_key(format!("{uuid}-{attempt}-{is_late}-{}", self.name))?;
+        let nodes = &self.client.nodes;
+        let response = nodes.call(&call, request, NodeClient::update_task).await?;
+        response.message.task.map(drop).ok_or(Error::NotFound)
+    }
+
     pub(super) async fn send_as_call(
         &self,
         act: Act,
@@ -91,10 +101,7 @@ impl Session {
                 (answer.is_canceling, answer.is_reserved) = (task.is_canceling, task.is_reserved);
             }
             Act::Fail(request) => answer.state = client.send_failure(request).await?.state,
-            Act::Update(request) => {
-                let response = client.write(request, NodeClient::update_task).await?;
-                response.task.ok_or(Error::NotFound)?;
-            }
+            Act::Update(request) => self.send_move(request).await?,
             Act::Release(request) => {
                 let response = client.write(request, NodeClient::release_task).await?;
                 client.nodes.warn_once(&response.warnings);

@@ -1,0 +1,50 @@
+//! Moves a held task to its next stage.
+
+use super::HeldTask;
+use crate::proto::work_act::Act;
+use crate::worker::summary::TaskEnd;
+use crate::{Error, Update};
+
+const UNDECIDED_STEPS: &str = "a task moves with its saved steps, so the next stage replays steps of the same name; \
+    choose Update::clear_steps() or Update::keep_steps()";
+const UNCLEARED_STEPS: &str = "ignoring Update::clear_steps(): it requires cluster version 10";
+
+impl HeldTask {
+    pub(super) async fn move_task(&self, update: Update) -> Result<TaskEnd, Error> {
+        let (clears_steps, journal) = (update.clears_steps, &self.job.journal);
+        let mut request = update.into_request(&self.task);
+        if request.new_state == self.task.state {
+            return Err(Error::Invalid(format!(
+                "{:?} is the task's working state, so the task would keep its lease instead of moving",
+                request.new_state
+            )));
+        }
+
+        let has_stages = self.session.has("stages");
+        request.clear_steps &= has_stages;
+        if has_stages {
+            (request.used, request.handler) = (self.job.used.totals(), self.run.final_report());
+            request.read_signals = journal.read_signals(true).filter(|_| request.clear_steps);
+        }
+
+        // The claim has swapped the two states.
+        let is_same_stage = request.new_state == self.task.auto_target_state;
+        let is_dead = request.new_state == "dead";
+        let warning = match clears_steps {
+            _ if is_same_stage || is_dead || !journal.has_values() => None,
+            None => Some(UNDECIDED_STEPS),
+            Some(true) if !has_stages => Some(UNCLEARED_STEPS),
+            Some(_) => None,
+        };
+        if let Some(warning) = warning {
+            self.session.client.nodes.warn_once(&[warning.into()]);
+        }
+
+        self.send_success(Act::Update(request)).await?;
+        Ok(if is_dead {
+            TaskEnd::Dead
+        } else {
+            TaskEnd::Moved
+        })
+    }
+}
