@@ -122,6 +122,15 @@ def test_payloads_and_results_are_unchanged_and_share_a_connection(push: Push) -
     assert "more than 65536 bytes" in push.wait_for(uuid, "completed")["result_missing"]
 
 
+def test_accepted_request_moves_the_task_to_the_next_state(push: Push) -> None:
+    push.listen()
+    push.work("--state", "new", "--next-state", "paid")
+    uuid = push.submit("--state", "new", "--payload", "4711", "--priority", "3", "--keep-result")
+    push.next().respond(200, b"charged")
+    task = push.wait_for(uuid, "paid")["task"]
+    assert (base64.b64decode(task["payload"]), task["priority"]) == (b"4711", 3)
+
+
 def test_keys_and_headers_are_reloaded_unless_invalid(push: Push, tmp_path: Path) -> None:
     old, new = ("whsec_" + base64.b64encode(letter * 32).decode() for letter in (b"a", b"b"))
     keys, headers = tmp_path / "keys", tmp_path / "headers"

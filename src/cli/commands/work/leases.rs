@@ -9,15 +9,13 @@ use corndogs_console::rpc_error::format_status;
 use tokio::sync::oneshot;
 use tonic::{Code, Status};
 
-use super::handler::stderr::failure_message;
-use super::handler::{Interrupt, failure, log};
+use super::handler::{Interrupt, log};
 use super::logs::{SharedLog, TaskLogs};
+use super::rejections::{amend, is_postponed, is_superseded};
 use super::reports::{self, RECEIPT_DELAY, report};
 use crate::clock;
 use crate::proto::v1alpha1::work_act::Act;
-use crate::proto::v1alpha1::{
-    FailTaskRequest, HandlerReport, HandlerState, Task, WorkAnswer, WorkLease,
-};
+use crate::proto::v1alpha1::{HandlerReport, HandlerState, Task, WorkAnswer, WorkLease};
 
 /// The maximum interval between calls of `maintain`. The shortest lease is one second.
 pub const TICK: Duration = Duration::from_millis(100);
@@ -43,6 +41,8 @@ struct Lease {
     /// Dropping it interrupts the handler.
     interrupt: Option<oneshot::Sender<Infallible>>,
     expires_at: Duration,
+    /// Whether the lease has run out on this process's clock since the handler began.
+    has_expired: bool,
     /// `None` while a heartbeat is unacknowledged.
     heartbeat_at: Option<Duration>,
     /// When to report a start that was not confirmed.
@@ -54,6 +54,8 @@ struct Lease {
 pub struct Operation {
     pub task: Rc<Task>,
     pub act: Act,
+    /// The idempotency key of a move. The attempt suffices for other operations.
+    pub key: String,
     send_at: Duration,
     is_sent: bool,
     /// Whether an earlier try may have taken effect.
@@ -70,12 +72,17 @@ pub struct Leases {
     pub is_streaming: bool,
     pub logs: Rc<TaskLogs>,
     pub completed: u64,
+    pub moved: u64,
     pub failed: u64,
     pub untried: u64,
 }
 
 fn key(task: &Task) -> (String, i64) {
     (task.uuid.clone(), task.attempt)
+}
+
+fn has_expired(held: &BTreeMap<(String, i64), Lease>, task: &Task) -> bool {
+    held.get(&key(task)).is_some_and(|lease| lease.has_expired)
 }
 
 impl Leases {
@@ -101,6 +108,7 @@ impl Leases {
             state,
             interrupt: None,
             expires_at: now + self.duration,
+            has_expired: false,
             heartbeat_at,
         });
     }
@@ -147,7 +155,7 @@ impl Leases {
 
     /// Queues the operation that ends an attempt, unless its lease is lost. The server decides about finished work.
     pub fn finish(&mut self, task: &Rc<Task>, mut act: Act) {
-        let has_succeeded = matches!(act, Act::Complete(_));
+        let has_succeeded = matches!(act, Act::Complete(_) | Act::Update(_));
         if let Some(log) = self.log_of(task) {
             self.logs.end(log, has_succeeded);
         }
@@ -207,6 +215,11 @@ impl Leases {
 
     fn queue(&mut self, task: Rc<Task>, act: Act, send_at: Duration) {
         let operation = Operation {
+            key: match act {
+                // The server stores ascending keys more cheaply than random ones.
+                Act::Update(_) => format!("{}-{:x}", clock::wall_ns(), clock::random_u64()),
+                _ => String::new(),
+            },
             task,
             act,
             send_at,
@@ -221,6 +234,7 @@ impl Leases {
     pub fn maintain(&mut self, now: Duration) {
         let (mut due, mut expired) = (Vec::new(), Vec::new());
         for (key, lease) in &mut self.held {
+            lease.has_expired |= lease.began_at.is_some() && lease.expires_at <= now + TICK;
             let can_expire = match lease.state {
                 // The start may have been committed, which only its response can tell.
                 State::Unconfirmed => !lease.task.reports_handler,
@@ -285,8 +299,11 @@ impl Leases {
                 }
                 return self.renew(&task, (operation.send_at, now), answer.is_reserved);
             }
-            (Code::Ok, Act::Complete(_)) => {
-                self.completed += 1;
+            (Code::Ok, act @ (Act::Complete(_) | Act::Update(_))) => {
+                match act {
+                    Act::Update(_) => self.moved += 1,
+                    _ => self.completed += 1,
+                }
                 if let Some(log) = self.log_of(&task) {
                     self.logs.complete(log);
                 }
@@ -294,7 +311,13 @@ impl Leases {
             (Code::Ok, Act::Fail(fail)) if fail.not_tried => self.untried += 1,
             (Code::Ok, Act::Fail(_)) => self.failed += 1,
             (Code::Ok, _) => {}
-            (Code::NotFound | Code::FailedPrecondition, _) if operation.is_resent => {
+            // The lease has expired while the move was in transit.
+            (Code::NotFound, Act::Update(update))
+                if !update.current_state.is_empty() && has_expired(&self.held, &task) =>
+            {
+                return self.queue(task, Act::Update(update), now);
+            }
+            _ if operation.is_resent && is_superseded(answer) => {
                 log(
                     &task,
                     "the lease has ended; the outcome was not recorded, unless an earlier try succeeded",
@@ -326,6 +349,13 @@ impl Leases {
     pub fn send_due(&mut self, now: Duration, mut send: impl FnMut(i64, &Operation) -> bool) {
         for (id, operation) in &mut self.operations {
             if !operation.is_sent && operation.send_at <= now {
+                if let Act::Update(update) = &mut operation.act
+                    && has_expired(&self.held, &operation.task)
+                {
+                    // A timeout changes the task's state, but only a claim changes its attempt. The key stays, so the
+                    // server rejects this request if an earlier try has reached it.
+                    update.current_state.clear();
+                }
                 operation.is_sent = send(*id, operation);
             }
         }
@@ -369,54 +399,12 @@ impl Leases {
     }
 }
 
-/// Whether the same node may accept a rejected operation later.
-pub fn is_postponed(answer: &WorkAnswer) -> bool {
-    match answer.reason.as_str() {
-        "disk_full" => true,
-        "message_too_large" => false,
-        _ => Code::from(answer.code) == Code::ResourceExhausted,
-    }
-}
-
-/// Removes the likely cause from an outcome that was rejected as invalid or too large, because the work has been done.
-fn amend(mut act: Act, task: &Task, answer: &WorkAnswer, error: &str) -> Option<Act> {
-    let is_too_large = answer.reason == "message_too_large";
-    match &mut act {
-        _ if !is_too_large && Code::from(answer.code) != Code::InvalidArgument => return None,
-        Act::Complete(complete) if is_too_large && complete.result.is_some() => {
-            let bytes = complete.result.take()?.len();
-            complete.result_missing =
-                format!("the server's --max-message is too small for a result of {bytes} bytes");
-            return Some(act);
-        }
-        Act::Complete(complete) if !complete.used.is_empty() => complete.used.clear(),
-        Act::Complete(_) => {
-            let message = format!("the server rejected the completion: {error}");
-            log(task, &message);
-            return Some(Act::Fail(FailTaskRequest {
-                retry_after: -1,
-                ..failure(task, failure_message(message.as_bytes()))
-            }));
-        }
-        Act::Release(release) if !release.used.is_empty() => release.used.clear(),
-        Act::Fail(fail) if !fail.used.is_empty() => fail.used.clear(),
-        Act::Fail(fail) if !fail.pause_limits.is_empty() => {
-            log(task, &format!("not pausing any limit: {error}"));
-            fail.pause_limits.clear();
-            return Some(act);
-        }
-        Act::Fail(fail) if fail.retry_after != 0 => *fail = failure(task, fail.message.clone()),
-        _ => return None,
-    }
-    log(task, &format!("ignoring the program's report: {error}"));
-    Some(act)
-}
-
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
 
     use super::*;
+    use crate::proto::v1alpha1::UpdateTaskRequest;
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -467,6 +455,61 @@ mod tests {
         assert!(leases.start_ready().is_empty());
         leases.finish(&task, Act::Release(Default::default()));
         assert!(sent(&mut leases, 32).is_empty() && leases.is_empty());
+    }
+
+    fn moving() -> Leases {
+        let (mut leases, task, _) = started();
+        let update = UpdateTaskRequest {
+            current_state: "new-working".into(),
+            ..Default::default()
+        };
+        leases.finish(&task, Act::Update(update));
+        leases
+    }
+
+    /// The id, key and required state of the move that is sent at this time.
+    fn sent_move(leases: &mut Leases, seconds: u32) -> (i64, String, String) {
+        let mut moves = Vec::new();
+        leases.maintain(seconds * SECOND);
+        leases.send_due(seconds * SECOND, |id, operation| {
+            if let Act::Update(update) = &operation.act {
+                moves.push((id, operation.key.clone(), update.current_state.clone()));
+            }
+            true
+        });
+        assert_eq!(moves.len(), 1);
+        moves.remove(0)
+    }
+
+    #[test]
+    fn resent_move_keeps_its_key_and_requires_its_state_until_the_lease_expires() {
+        let mut leases = moving();
+        let (id, key, state) = sent_move(&mut leases, 1);
+        assert!(!key.is_empty() && state == "new-working");
+        leases.restart();
+        assert_eq!(sent_move(&mut leases, 2), (id, key.clone(), state));
+        leases.restart();
+        assert_eq!(sent_move(&mut leases, 30), (id, key, String::new()));
+        let reused = answer(id, Code::InvalidArgument, "idempotency_key_reused");
+        leases.acknowledge(&reused, 31 * SECOND);
+        assert!(sent(&mut leases, 31).is_empty() && leases.is_empty());
+    }
+
+    #[test]
+    fn move_that_finds_another_state_is_repeated_only_after_an_expired_lease() {
+        let mut leases = moving();
+        let (id, ..) = sent_move(&mut leases, 1);
+        leases.acknowledge(&answer(id, Code::NotFound, ""), 2 * SECOND);
+        assert!(leases.is_empty());
+
+        let mut leases = moving();
+        let (id, first_key, _) = sent_move(&mut leases, 1);
+        leases.maintain(30 * SECOND);
+        leases.acknowledge(&answer(id, Code::NotFound, ""), 31 * SECOND);
+        let (id, key, state) = sent_move(&mut leases, 31);
+        assert!(key != first_key && state.is_empty());
+        leases.acknowledge(&answer(id, Code::Ok, ""), 32 * SECOND);
+        assert!(leases.moved == 1 && leases.is_empty());
     }
 
     #[test]

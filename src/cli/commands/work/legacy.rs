@@ -1,5 +1,7 @@
 //! The fallback for servers that don't announce a capability.
 
+use std::collections::BTreeMap;
+
 use super::handler::failure;
 use crate::cli::flags::task_ref::TaskRef;
 use crate::proto::v1alpha1::work_act::Act;
@@ -7,7 +9,8 @@ use crate::proto::v1alpha1::{FailTaskRequest, Task, UpdateTaskRequest};
 
 const MAX_BACKOFF_S: i64 = 300;
 
-/// Whether `translate` may change the operation.
+/// Whether the operation must wait until the capabilities are known. A move needn't, because older servers ignore the
+/// fields that they lack.
 pub fn needs_capabilities(act: &Act) -> bool {
     matches!(act, Act::Fail(_) | Act::Release(_))
 }
@@ -42,6 +45,12 @@ pub fn translate(act: Act, task: &Task, capabilities: &[String]) -> Act {
                 ..failure(task, "the worker released the task".into())
             })
         }
+        Act::Update(update) if lacks("stages") => Act::Update(UpdateTaskRequest {
+            clear_steps: false,
+            used: BTreeMap::new(),
+            handler: None,
+            ..update
+        }),
         act => act,
     }
 }

@@ -4,6 +4,7 @@ mod handler;
 mod leases;
 mod legacy;
 mod logs;
+mod rejections;
 mod reports;
 mod session;
 mod shutdown;
@@ -30,6 +31,7 @@ use crate::systemd;
 pub use handler::guard::{COMMAND as GUARD, GuardProcess};
 use handler::program::Program;
 use handler::push_flags::PushFlags;
+use handler::route::NextState;
 use leases::Leases;
 use logs::{LogMode, Sender, TaskLogs};
 use session::{CLAIM_WAIT, Session};
@@ -50,12 +52,24 @@ use shutdown::StopSignals;
 /// the task's actual cost. On failure, {"retry_after": "30s", "pause_limits": ["openai"], "not_tried": true} has the
 /// same effect as the corresponding options of `corndogs task fail`.
 ///
+/// With --next-state, a success moves the task to that state instead of completing it. The task keeps its priority and
+/// payload, and has no result yet. A report overrides the option: {"next_state": "review"} moves the task there, and
+/// can include a new payload as payload_text, payload_base64, or a JSON object in payload. An empty payload keeps the
+/// current one, and the state completed completes the task.
+///
+/// {"next_task": {"queue": "mail", "payload_text": "hi"}} submits a task atomically with the completion, as in
+/// `corndogs task complete --next-task`. It cannot accompany a move.
+///
+/// An invalid report is logged and ignored, unless that could send the task to the wrong place: if the next state,
+/// payload or next task is invalid, or the report of a worker with --next-state cannot be parsed, the task moves to the
+/// dead-letter queue, and the program is not run again.
+///
 /// While the program runs, the worker sends heartbeats to extend the lease (visibility timeout). If the lease is lost
 /// anyway, the program and its process group are terminated.
 ///
-/// With --post, the worker sends each payload to an HTTP endpoint instead. A 2xx response completes the task. After a
-/// 429, a 503 with Retry-After, or a failure to connect, the task is retried without using an attempt. Any other
-/// response, including a redirect, fails the attempt.
+/// With --post, the worker sends each payload to an HTTP endpoint instead. A 2xx response completes the task, or moves
+/// it to --next-state. After a 429, a 503 with Retry-After, or a failure to connect, the task is retried without using
+/// an attempt. Any other response, including a redirect, fails the attempt.
 ///
 /// Ctrl-C, SIGTERM or SIGHUP starts a graceful shutdown: the worker stops claiming tasks and waits for running
 /// programs or requests. A second signal, at least a second later, terminates them and releases their tasks.
@@ -76,6 +90,10 @@ pub struct RunWorker {
     /// State to claim tasks from [default: the server's default state, usually submitted].
     #[arg(long, value_name = "STATE", default_value_t, hide_default_value = true)]
     current_state: String,
+    /// State to move a task to when it succeeds, for the next stage of a pipeline. It cannot be dead, the state that
+    /// the task was claimed from, or its working state [default: completed, which completes the task].
+    #[arg(long, value_name = "STATE")]
+    next_state: Option<String>,
     /// Name of the worker [default: the host name and process ID].
     #[arg(long, short_alias = 'n', aliases = ["name", "hostname"], value_name = "NAME")]
     worker: Option<String>,
@@ -125,6 +143,14 @@ fn parse_weight(text: &str) -> Result<(String, i64), &'static str> {
         .ok_or("must be NAME=NUMBER, such as mail=3")
 }
 
+fn summary(leases: &Leases) -> String {
+    let (completed, failed) = (leases.completed, leases.failed);
+    match leases.moved {
+        0 => format!("stopped: {completed} completed, {failed} failed"),
+        moved => format!("stopped: {completed} completed, {moved} moved, {failed} failed"),
+    }
+}
+
 impl RunWorker {
     /// Processes tasks until the worker is shut down.
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
@@ -133,13 +159,14 @@ impl RunWorker {
                 "a comma in -q is part of the queue's name; for several queues, repeat -q or use --queues a,b (for weights, use --queue-weight a=3)",
             );
         }
+        let next_state = NextState::new(self.next_state.clone(), &self.current_state)?;
         let logs = Rc::new(TaskLogs::new(self.log_mode()?));
         let signals = StopSignals::listen().await.map_err(|error| {
             CommandError::Failed(format!("cannot install signal handlers: {error}"))
         })?;
         make_output_nonblocking()?;
         let (claim, address) = (self.claim_request()?, self.client.addresses()?.join(","));
-        let push = self.push.load(self.time_limit)?;
+        let push = self.push.load(self.time_limit, next_state.clone())?;
         let flags = Rc::new(self.client);
         let session = Session::new(
             flags.clone(),
@@ -169,6 +196,7 @@ impl RunWorker {
                 self.time_limit,
                 self.grace,
                 logs.clone(),
+                next_state,
             );
             leases.logs = logs.clone();
             let mut sender = Sender::new(logs, flags);
@@ -181,9 +209,7 @@ impl RunWorker {
             // Unlike a throttled request, such a program has exited with an error.
             leases.failed += leases.untried;
         }
-        let (completed, failed) = (leases.completed, leases.failed);
-        Ok(CommandOutput::from_text(String::new())
-            .with_note(&format!("stopped: {completed} completed, {failed} failed")))
+        Ok(CommandOutput::from_text(String::new()).with_note(&summary(&leases)))
     }
 
     fn log_mode(&self) -> Result<LogMode, CommandError> {
@@ -207,6 +233,7 @@ impl RunWorker {
             self.queue
                 .iter()
                 .chain([&self.current_state])
+                .chain(&self.next_state)
                 .chain(&self.queues),
         );
         let mut queues = self.queue.iter().cloned();

@@ -41,6 +41,7 @@ pub fn heartbeat(
 pub fn attach(outcome: &mut Act, report: Option<HandlerReport>) {
     match outcome {
         Act::Complete(complete) => complete.handler = report,
+        Act::Update(update) => update.handler = report,
         Act::Fail(fail) => fail.handler = report,
         Act::Release(release) => release.handler = report,
         _ => {}

@@ -7,6 +7,7 @@ pub mod program;
 pub mod push;
 pub mod push_flags;
 mod report;
+pub mod route;
 pub mod stderr;
 mod streams;
 
@@ -46,6 +47,15 @@ pub fn failure(task: &Task, message: String) -> FailTaskRequest {
         message,
         fallback_backoff: Some(RetryBackoff::default()),
         ..TaskRef::from(task).into()
+    }
+}
+
+/// Makes the task dead, because a retry would repeat finished work and fail in the same way.
+pub fn permanent_failure(task: &Task, message: &str) -> FailTaskRequest {
+    log(task, message);
+    FailTaskRequest {
+        retry_after: -1,
+        ..failure(task, stderr::failure_message(message.as_bytes()))
     }
 }
 

@@ -24,7 +24,8 @@ use tokio::time::{sleep, timeout};
 use super::guard::GuardHandle;
 use super::orphans::{HandlerPids, RunningHandler};
 use super::report::{self, ReportDir, ReportFile};
-use super::{Handler, Interrupt, failure, log, release, stderr, streams};
+use super::route::{NextState, Route};
+use super::{Handler, Interrupt, failure, log, permanent_failure, release, stderr, streams};
 use crate::cli::commands::work::logs::{SharedLog, TaskLogs};
 use crate::cli::connection::address::ADDRESS_ENV_VAR;
 use crate::cli::flags::task_ref::TaskRef;
@@ -50,6 +51,7 @@ pub struct Program {
     guarded: Arc<GuardHandle>,
     reports: ReportDir,
     logs: Rc<TaskLogs>,
+    next_state: NextState,
 }
 
 /// A running program.
@@ -70,11 +72,12 @@ struct Process {
 
 impl Handler for Program {
     async fn run(&self, task: &Task, interrupt: Interrupt) -> Result<Act, CommandError> {
+        self.next_state.check_task(task)?;
         let mut process = self.spawn(task).map_err(|error| self.spawn_error(&error))?;
         let (cause, stderr) = tokio::select! {
             biased;
             ended = process.wait() => match ended {
-                Ok(status) if status.success() => return Ok(process.completion(task).await),
+                Ok(status) if status.success() => return Ok(process.success(task, &self.next_state).await),
                 // A killed program has not written its own error.
                 Ok(status) if status.code().is_none() => {
                     let cause = status.to_string();
@@ -95,7 +98,7 @@ impl Handler for Program {
             _ = interrupt => {
                 // A worker that was paused can notice the end of the lease before that of the program.
                 if let Ok(Some(_)) = process.child.try_wait() && process.wait().await.is_ok_and(|status| status.success()) {
-                    return Ok(process.completion(task).await);
+                    return Ok(process.success(task, &self.next_state).await);
                 }
                 process.terminate(self.grace).await;
                 let used = process.read_report(task).used;
@@ -128,6 +131,7 @@ impl Program {
         time_limit: Option<Duration>,
         grace: Duration,
         logs: Rc<TaskLogs>,
+        next_state: NextState,
     ) -> Self {
         Self {
             words,
@@ -138,6 +142,7 @@ impl Program {
             guarded: Arc::default(),
             reports: ReportDir::new(),
             logs,
+            next_state,
         }
     }
 
@@ -275,24 +280,42 @@ impl Process {
         }
     }
 
-    async fn completion(&mut self, task: &Task) -> Act {
-        let report = self.read_report(task);
-        if report.retry_after != 0 || report.not_tried {
-            let text = "the program exited with code 0, so only `used` in its report is applied";
+    async fn success(&mut self, task: &Task, next_state: &NextState) -> Act {
+        let report = self.report.read(next_state.is_set());
+        let details = match report.route {
+            Ok(_) => details_or_default(task, report.details),
+            Err(_) => report.details.unwrap_or_default(),
+        };
+        if details.retry_after != 0 || details.not_tried {
+            let text = "the program exited with code 0, so the retry in its report is ignored";
             log(task, text);
         }
         let (result, result_missing) = self.take_result().await;
-        Act::Complete(CompleteTaskRequest {
+        let completion = CompleteTaskRequest {
             result,
             result_missing,
-            used: report.used,
+            used: details.used.clone(),
             ..TaskRef::from(task).into()
+        };
+        let route = report.route;
+        let act = route.and_then(|route| next_state.routed_success(task, route, completion));
+        act.unwrap_or_else(|why| {
+            let message = format!("the program succeeded, but its report is invalid: {why}");
+            Act::Fail(FailTaskRequest {
+                used: details.used,
+                ..permanent_failure(task, &message)
+            })
         })
     }
 
+    /// Reads the report of a program that has not succeeded.
     fn read_report(&self, task: &Task) -> FailTaskRequest {
-        let warn = |error: &String| log(task, &format!("ignoring the program's report: {error}"));
-        self.report.read().inspect_err(warn).unwrap_or_default()
+        let report = self.report.read(false);
+        if report.route.is_ok_and(|route| route != Route::default()) {
+            let text = "the program did not succeed, so the next state, payload or task in its report is ignored";
+            log(task, text);
+        }
+        details_or_default(task, report.details)
     }
 
     /// Signals the whole group. The system does not reuse a group's id while a process is in it.
@@ -310,6 +333,11 @@ impl Drop for Process {
             .into_iter()
             .for_each(|group| self.guarded.unregister(group));
     }
+}
+
+fn details_or_default(task: &Task, details: Result<FailTaskRequest, String>) -> FailTaskRequest {
+    let warn = |error: &String| log(task, &format!("ignoring the program's report: {error}"));
+    details.inspect_err(warn).unwrap_or_default()
 }
 
 /// Reads all of a program's stdout. Keeps up to one byte more than the maximum result size, so that an oversized result

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::time::Duration;
 
+use bytes::Bytes;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_control;
 use corndogs_console::notice::print_note;
@@ -12,6 +13,7 @@ use corndogs_server::api::convert::results::MAX_RESULT_BYTES;
 use tokio::time::sleep;
 
 use super::breaker::Breaker;
+use super::route::NextState;
 use super::{Handler, Interrupt, failure, log, release};
 use crate::cli::flags::task_ref::TaskRef;
 use crate::clock;
@@ -31,6 +33,7 @@ const PAYLOAD_ERRORS: [u16; 4] = [400, 409, 413, 422];
 
 pub struct Push {
     pub(super) endpoint: Endpoint,
+    pub(super) next_state: NextState,
     pub(super) dead_on: Vec<u16>,
     pub(super) pause_limits: Vec<String>,
     pub(super) breaker: RefCell<Breaker>,
@@ -40,6 +43,7 @@ pub struct Push {
 
 impl Handler for Push {
     async fn run(&self, task: &Task, interrupt: Interrupt) -> Result<Act, CommandError> {
+        self.next_state.check_task(task)?;
         let delivery = tokio::select! {
             delivery = self.endpoint.deliver(task) => delivery,
             _ = interrupt => return Ok(Act::Release(release(task, true))),
@@ -84,15 +88,7 @@ impl Push {
             ..failure(task, message)
         };
         match delivery {
-            Delivery::Accepted(_) if !task.keep_result => Act::Complete(TaskRef::from(task).into()),
-            Delivery::Accepted(result) => Act::Complete(CompleteTaskRequest {
-                result_missing: match result {
-                    Some(_) => String::new(),
-                    None => format!("the response has more than {MAX_BODY_BYTES} bytes"),
-                },
-                result,
-                ..TaskRef::from(task).into()
-            }),
+            Delivery::Accepted(body) => self.next_state.success(task, completion(task, body)),
             Delivery::Throttled(message, retry_after)
             | Delivery::Unavailable(message, retry_after) => {
                 let now = clock::monotonic();
@@ -161,5 +157,18 @@ impl Push {
 
     fn log(&self, text: &str) {
         print_note(&format!("{} {}", self.endpoint.url(), escape_control(text)));
+    }
+}
+
+fn completion(task: &Task, body: Option<Bytes>) -> CompleteTaskRequest {
+    CompleteTaskRequest {
+        result_missing: match body {
+            None if task.keep_result => {
+                format!("the response has more than {MAX_BODY_BYTES} bytes")
+            }
+            _ => String::new(),
+        },
+        result: body.filter(|_| task.keep_result),
+        ..TaskRef::from(task).into()
     }
 }

@@ -9,6 +9,7 @@ use corndogs_push::{Endpoint, EndpointSettings, EndpointUrl, Header};
 
 use super::breaker::Breaker;
 use super::push::Push;
+use super::route::NextState;
 use crate::cli::flags::request_fields::parse_list_item;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -58,7 +59,11 @@ fn parse_content_type(text: &str) -> Result<Header, String> {
 
 impl PushFlags {
     /// Returns the handler, or `None` without `--post`.
-    pub fn load(self, timeout: Option<Duration>) -> Result<Option<Push>, CommandError> {
+    pub fn load(
+        self,
+        timeout: Option<Duration>,
+        next_state: NextState,
+    ) -> Result<Option<Push>, CommandError> {
         let Some(url) = self.post else {
             return Ok(None);
         };
@@ -78,6 +83,7 @@ impl PushFlags {
         });
         Ok(Some(Push {
             endpoint: endpoint.map_err(CommandError::Usage)?,
+            next_state,
             dead_on: self.dead_on,
             pause_limits: self.pause_limit,
             breaker: Breaker::new(self.probe_after).into(),

@@ -1,25 +1,41 @@
-//! A handler's report in addition to its exit code: the units that it used, and when the task may be retried.
+//! A handler's report in addition to its exit code: the units that it used, when the task may be retried, and where
+//! it goes next.
 //!
 //! The handler writes JSON to its own file, which the worker reads after the handler has exited. The outcome and the
 //! report are therefore sent in one call.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{ErrorKind, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use serde_json::{Map, Value};
+use serde_json::value::RawValue;
 
+use super::route::Route;
 use crate::cli::flags::json_input::from_json;
 use crate::clock;
-use crate::proto::v1alpha1::{FailTaskRequest, Task};
+use crate::proto::v1alpha1::{FailTaskRequest, Task, UpdateTaskRequest};
+use crate::reload::{BYTE_ORDER_MARK, normalize_text};
 
 /// The environment variable that contains the report file's path.
 pub const REPORT_ENV_VAR: &str = "CORNDOGS_TASK_REPORT";
-/// The fields that a report may contain.
-const ALLOWED_FIELDS: [&str; 4] = ["used", "retry_after", "pause_limits", "not_tried"];
-/// The size limit of a report, which is far more than these fields need.
-const MAX_REPORT_BYTES: u64 = 1 << 20;
+const DETAIL_FIELDS: [&str; 4] = ["used", "retry_after", "pause_limits", "not_tried"];
+const NEXT_FIELDS: [&str; 2] = ["next_state", "next_task"];
+const PAYLOAD_FIELDS: [&str; 3] = ["payload", "payload_text", "payload_base64"];
+/// The size limit of a report, which may contain a payload in base64.
+const MAX_REPORT_BYTES: u64 = 64 << 20;
+
+/// Values keep their text, because parsing a payload would round its numbers and sort its keys.
+type Fields = BTreeMap<String, Box<RawValue>>;
+
+/// A report's two parts. Invalid details can be ignored, but an ignored route would send the task to the wrong place.
+#[derive(Debug, PartialEq)]
+pub struct Report {
+    /// The usage, and the terms of a retry.
+    pub details: Result<FailTaskRequest, String>,
+    pub route: Result<Route, String>,
+}
 
 /// The directory for a worker's reports. It is removed when the worker exits.
 pub struct ReportDir(Option<PathBuf>);
@@ -60,17 +76,30 @@ impl ReportFile {
         self.0.as_deref().unwrap_or(Path::new("/dev/null"))
     }
 
-    /// Reads the report, which is empty if nothing was written.
-    ///
-    /// # Errors
-    /// If the report is unreadable or invalid.
-    pub fn read(&self) -> Result<FailTaskRequest, String> {
-        let mut text = String::new();
+    /// Reads the report, which is empty if nothing was written. `is_stage` is whether the worker moves its tasks.
+    pub fn read(&self, is_stage: bool) -> Report {
+        let mut bytes = Vec::new();
         let file = File::open(self.path());
-        match file.and_then(|file| file.take(MAX_REPORT_BYTES).read_to_string(&mut text)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(FailTaskRequest::default()),
-            Err(error) => Err(error.to_string()),
-            Ok(_) => parse_report(&text),
+        let read = file.and_then(|file| file.take(MAX_REPORT_BYTES + 1).read_to_end(&mut bytes));
+        let bytes = normalize_text(bytes);
+        let fields = match read {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error.to_string()),
+            Ok(length) if length as u64 > MAX_REPORT_BYTES => {
+                Err(format!("it has more than {MAX_REPORT_BYTES} bytes"))
+            }
+            _ => parse_fields(&bytes),
+        };
+        let may_have_route = || {
+            let is_next = |word: &[u8]| word.eq_ignore_ascii_case(b"next");
+            is_stage || bytes.windows(4).any(is_next)
+        };
+        Report {
+            route: match &fields {
+                Ok(fields) => parse_route(fields),
+                Err(error) if may_have_route() => Err(error.clone()),
+                Err(_) => Ok(Route::default()),
+            },
+            details: fields.and_then(|fields| parse_details(&fields)),
         }
     }
 }
@@ -82,23 +111,50 @@ impl Drop for ReportFile {
     }
 }
 
-/// Parses a report. Multiple objects are merged; if a field appears twice, the last value wins.
-fn parse_report(text: &str) -> Result<FailTaskRequest, String> {
-    let mut all = Map::new();
-    for object in serde_json::Deserializer::from_str(text).into_iter::<Map<String, Value>>() {
+/// Multiple objects are merged; if a field appears twice, the last value wins.
+fn parse_fields(text: &[u8]) -> Result<Fields, String> {
+    let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
+    let mut all = Fields::new();
+    for object in serde_json::Deserializer::from_slice(text).into_iter::<Fields>() {
         all.extend(object.map_err(|error| error.to_string())?);
     }
-    if let Some(other) = all
-        .keys()
-        .find(|name| !ALLOWED_FIELDS.contains(&name.as_str()))
-    {
+    let allowed = [&DETAIL_FIELDS[..], &NEXT_FIELDS, &PAYLOAD_FIELDS].concat();
+    if let Some(other) = all.keys().find(|name| !allowed.contains(&name.as_str())) {
         return Err(format!(
             "unknown field {other:?}; expected one of {}",
-            ALLOWED_FIELDS.join(", ")
+            allowed.join(", ")
         ));
     }
-    let has_delay = all.contains_key("retry_after");
-    let report: FailTaskRequest = from_json(&Value::Object(all).to_string())?;
+    all.retain(|name, value| value.get() != "null" || DETAIL_FIELDS.contains(&name.as_str()));
+    Ok(all)
+}
+
+/// A JSON object with some of the fields.
+fn select(fields: &Fields, names: &[&str]) -> String {
+    let pair = |name: &&str| Some(format!("{name:?}:{}", fields.get(*name)?));
+    let pairs: Vec<_> = names.iter().filter_map(pair).collect();
+    format!("{{{}}}", pairs.join(","))
+}
+
+fn parse_route(fields: &Fields) -> Result<Route, String> {
+    let mut route = Route::default();
+    if let Some(state) = fields.get("next_state") {
+        let state = serde_json::from_str(state.get());
+        route.next_state = Some(state.map_err(|_| "next_state: must be a string")?);
+    }
+    if let Some(task) = fields.get("next_task") {
+        route.next_task = Some(from_json(task.get()).map_err(|why| format!("next_task: {why}"))?);
+    }
+    if PAYLOAD_FIELDS.iter().any(|name| fields.contains_key(*name)) {
+        let update: UpdateTaskRequest = from_json(&select(fields, &PAYLOAD_FIELDS))?;
+        route.payload = Some(update.payload);
+    }
+    Ok(route)
+}
+
+fn parse_details(fields: &Fields) -> Result<FailTaskRequest, String> {
+    let has_delay = fields.contains_key("retry_after");
+    let report: FailTaskRequest = from_json(&select(fields, &DETAIL_FIELDS))?;
     match !report.pause_limits.is_empty() && report.retry_after <= 0 {
         // A provider's Retry-After may be 0, or a date that has passed.
         true if has_delay => Ok(FailTaskRequest {
@@ -118,6 +174,17 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    fn read(bytes: impl AsRef<[u8]>, is_stage: bool) -> Report {
+        let reports = ReportDir::new();
+        let file = reports.file_for(&Task::default());
+        fs::write(file.path(), bytes).unwrap();
+        file.read(is_stage)
+    }
+
+    fn parse_report(text: &str) -> Result<FailTaskRequest, String> {
+        read(text, false).details
+    }
 
     #[test]
     fn objects_add_up_and_the_last_field_counts() {
@@ -163,9 +230,9 @@ mod tests {
             ..Task::default()
         };
         let file = reports.file_for(&task);
-        assert_eq!(file.read(), Ok(FailTaskRequest::default()));
+        assert_eq!(file.read(false).details, Ok(FailTaskRequest::default()));
         fs::write(file.path(), r#"{"not_tried": true}"#).unwrap();
-        assert!(file.read().unwrap().not_tried);
+        assert!(file.read(false).details.unwrap().not_tried);
         let path = file.path().to_owned();
         let directory = path.parent().unwrap();
         let mode = fs::metadata(directory).unwrap().permissions().mode();

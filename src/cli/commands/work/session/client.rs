@@ -77,9 +77,7 @@ impl Client {
         claim: GetNextTasksRequest,
         key: String,
     ) -> Result<WorkResponse, Status> {
-        if let Ok(key) = key.parse() {
-            self.headers.insert("idempotency-key", key);
-        }
+        self.set_idempotency_key(&key);
         self.deadline = self.deadline.saturating_add(CLAIM_WAIT);
         let claimed = self.call(claim, TaskService::get_next_tasks).await?;
         if claimed.tasks.is_empty() {
@@ -92,7 +90,8 @@ impl Client {
         })
     }
 
-    pub async fn apply(self, id: i64, act: Act) -> Result<WorkResponse, Status> {
+    pub async fn apply(mut self, id: i64, act: Act, key: String) -> Result<WorkResponse, Status> {
+        self.set_idempotency_key(&key);
         let mut answer = WorkAnswer {
             id,
             ..WorkAnswer::default()
@@ -112,6 +111,14 @@ impl Client {
             answers: vec![answer],
             ..WorkResponse::default()
         })
+    }
+
+    fn set_idempotency_key(&mut self, key: &str) {
+        if !key.is_empty()
+            && let Ok(key) = key.parse()
+        {
+            self.headers.insert("idempotency-key", key);
+        }
     }
 
     /// Returns whether the task is still reserved, and the server's warnings, or `None` if no task matched.

@@ -19,8 +19,9 @@ use prost::Message;
 use tokio::sync::mpsc::UnboundedSender;
 use tonic::{Code, Status};
 
-use super::leases::{Leases, is_postponed};
+use super::leases::Leases;
 use super::legacy;
+use super::rejections::is_postponed;
 use crate::cli::connection::client::ClientFlags;
 use crate::clock;
 use crate::proto::v1alpha1::{
@@ -174,14 +175,14 @@ impl Session {
             let capabilities = &self.history.capabilities;
             let act = legacy::translate(operation.act.clone(), &operation.task, capabilities);
             let Some(stream) = link.stream.as_ref().filter(|_| !isolates) else {
-                let call = self.client.clone().apply(id, act);
+                let call = self.client.clone().apply(id, act, operation.key.clone());
                 link.calls.push(call.boxed_local());
                 return true;
             };
             if link.heard_at.is_none() && legacy::needs_capabilities(&operation.act) {
                 return false;
             }
-            let (act, key) = (Some(act), String::new());
+            let (act, key) = (Some(act), operation.key.clone());
             let act = WorkAct { id, act, key };
             if bytes > 0 && bytes + act.encoded_len() > MAX_BATCH_BYTES {
                 _ = stream.send(std::mem::take(request));
