@@ -13,7 +13,7 @@ import grpc
 from corndogs.v1alpha1 import corndogs_pb2, corndogs_pb2_grpc
 
 client = corndogs_pb2_grpc.CorndogsServiceStub(grpc.insecure_channel("127.0.0.1:5080"))
-print(client.GetNextTask(corndogs_pb2.GetNextTaskRequest(queue="orders", current_state="paid")).task.payload)
+print(client.GetNextTask(corndogs_pb2.GetNextTaskRequest(queue="orders", current_state="shipped")).task.payload)
 """
 
 
@@ -50,12 +50,12 @@ def readme_block(beginning):
     return block
 
 
-def test_readme_next_task_appears_over_http_in_metrics_and_in_a_generated_client(nodes, server, tmp_path):
+def test_readme_order_passes_both_workers_and_appears_over_http_in_metrics_and_in_a_generated_client(nodes, server, tmp_path):
     reader = Reader(tmp_path, *nodes)
     reader.ports = [server.port]
     reader.follow(readme_block("corndogs task submit -q orders"))
     reader.follow(readme_block("curl"))
-    assert '"stateCounts":{"paid":"1"}' in reader.output.read_text()
+    assert '"stateCounts":{"shipped":"1"}' in reader.output.read_text()
     [series] = re.findall(r"`(corndogs_\w+\{.*?\})`", (ROOT / "README.md").read_text(encoding="utf-8"))
     assert metric(server.http_port, series) == 1
     reader.follow(readme_block("pip install grpcio-tools"))

@@ -85,6 +85,9 @@ NOT_RUN = {
 
 # Output that shows that a command works. If the command doesn't end by itself, Ctrl-C ends it.
 SHOWS = {
+    "--next-state paid": 'grep "charged order 4711" $OUTPUT',
+    "--next-state shipped": 'grep "shipped order 4711" $OUTPUT',
+    "sh check.sh": 'grep "checked 250" $OUTPUT',
     "corndogs work ": 'grep "got hello" $OUTPUT',
     "app.worker().run()": 'grep "got hello" $OUTPUT',
     "node:http2": 'grep "got hello" $OUTPUT',
