@@ -114,7 +114,18 @@ public final class Orders {
       // gRPC requires all numbers as Double, which is how Gson parses them.
       @SuppressWarnings("unchecked")
       Map<String, ?> config = JSON.fromJson(file, Map.class);
-      return ManagedChannelBuilder.forTarget(address).usePlaintext().defaultServiceConfig(config).enableRetry().build();
+      return ManagedChannelBuilder.forTarget(address)
+          .usePlaintext()
+          .defaultServiceConfig(config)
+          .enableRetry()
+          // Close the connection to an unresponsive node within 15 seconds.
+          .keepAliveTime(10, TimeUnit.SECONDS)
+          .keepAliveTimeout(5, TimeUnit.SECONDS)
+          .keepAliveWithoutCalls(true)
+          // Retry even the largest request that the server accepts, also if several are in flight.
+          .perRpcBufferLimit(17L << 20)
+          .retryBufferSize(128L << 20)
+          .build();
     }
   }
 

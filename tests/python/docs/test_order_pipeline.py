@@ -3,16 +3,20 @@
 import base64
 import json
 import os
+import re
 import signal
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import grpc
 import pytest
 from order_pipeline import Pipeline, Session, call
 from polling import PATIENCE, until
-from servers import Server, metric
+from proxy import Proxy
+from servers import ROOT, Server, metric
 
 # An order that no worker finishes during a test.
 MANY_ITEMS = [f"item{number}" for number in range(2000)]
@@ -179,3 +183,54 @@ def test_worker_continues_after_the_server_was_killed(shop: Session, server: Ser
     server.start_again()
     wait_for_state(shop, submit_paid(shop, "2", ["lamp"]), "completed")
     assert shop.printed("packed") == ["packed 1 book", "packed 2 lamp"]
+
+
+@pytest.mark.slow
+def test_worker_whose_connection_goes_silent_receives_its_claim_within_the_lease(shop: Session, server: Server) -> None:
+    with Proxy(server.port) as proxy:
+        shop.options["env"]["CORNDOGS_ADDRESS"] = proxy.address
+        shop.start_worker("pack")
+        until(lambda: metric(server.http_port, "corndogs_waiting_claims") == 1, "a waiting claim")
+        proxy.silence()
+        uuid = submit_paid(shop, "1", ["book"], claimTimeout=30, maxAttempts=1)
+        until(lambda: get_task(shop, uuid)["currentState"] in ("completed", "dead"), "the end of the task")
+        assert history(shop, uuid) == ["submitted paid", "claimed packing", "completed completed"]
+        assert shop.printed("") == ["packed 1 book"]
+
+
+def test_request_above_default_retry_buffers_is_retried(pipeline: Pipeline, tmp_path: Path) -> None:
+    if "php" in pipeline.submit_command:
+        pytest.skip("optional: HTTP has no retry buffer")
+    sizes: list[int] = []
+
+    def fail_first(request: bytes, context: grpc.ServicerContext) -> bytes:
+        sizes.append(len(request))
+        if len(sizes) == 1:
+            context.abort(grpc.StatusCode.UNAVAILABLE, "the node is starting")
+        return b""
+
+    methods = {"SubmitTask": grpc.unary_unary_rpc_method_handler(fail_first)}
+    handler = grpc.method_handlers_generic_handler("corndogs.v1alpha1.CorndogsService", methods)
+    node = grpc.server(ThreadPoolExecutor(1), [handler])
+    shop = Session(pipeline, f"127.0.0.1:{node.add_insecure_port('127.0.0.1:0')}", tmp_path / "log")
+    node.start()
+    try:
+        # JSON needs six bytes for this character, so the command line stays within the system's limit.
+        shop.submit("1", *["$(head -c 100000 /dev/zero | tr '\\0' '\\1')"] * 2)
+    finally:
+        node.stop(None).wait()
+    assert sizes[0] == sizes[1] > 2**20
+
+
+def test_keepalive_ends_a_silent_connection_before_any_deadline() -> None:
+    """gRPC retries a call whose connection has closed, but not one whose deadline has passed."""
+    guide = (ROOT / "docs/guides/grpc.md").read_text(encoding="utf-8")
+    options = {name: int(value) for name, value in re.findall(r'\("grpc\.([\w.]+)", ([\d_]+)\)', guide)}
+    # Otherwise, grpcio stops pinging after two pings in a long poll.
+    assert options["http2.max_pings_without_data"] == 0
+    timeout_ms = max(options["keepalive_timeout_ms"], options["http2.ping_timeout_ms"])
+    detection_s = (options["keepalive_time_ms"] + timeout_ms) / 1000
+    for entry in json.loads((ROOT / "proto/service-config.json").read_text(encoding="utf-8"))["methodConfig"]:
+        if policy := entry.get("retryPolicy"):
+            timeout_s, backoff_s = (float(it.removesuffix("s")) for it in (entry["timeout"], policy["maxBackoff"]))
+            assert timeout_s > detection_s + backoff_s, entry["name"]
