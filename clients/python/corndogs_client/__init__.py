@@ -29,7 +29,7 @@ from .errors import (
     WaitTimeout,
 )
 from .function import TaskFunction
-from .job import Dead, Done, Gather, Job, Next, Result, Retry, gather
+from .job import Dead, Done, Gather, Job, Move, Next, Result, Retry, gather
 from .looking import TaskFilter
 from .messaging import Receipt, SavedStep
 from .model import (
@@ -80,6 +80,7 @@ __all__ = [
     "LeaseLost",
     "Message",
     "MessageAt",
+    "Move",
     "Next",
     "Part",
     "PermissionDenied",

@@ -63,6 +63,10 @@ def add_worker_options(parser: argparse.ArgumentParser) -> None:
         help="claim tasks only from this queue; may be repeated (default: all queues of the app)",
     )
     parser.add_argument(
+        "--state",
+        help="claim tasks from this state, as one stage of a pipeline (default: the state of the app's functions)",
+    )
+    parser.add_argument(
         "--queue-weight",
         action="append",
         type=_weight,
@@ -224,13 +228,16 @@ def _work(options: argparse.Namespace, load_app: Callable[[], App], pool: PoolOp
     time_limit = None if options.time_limit is None else timedelta(seconds=options.time_limit)
     if options.channel is not None:
         # The worker's own process decides which attempts have a log.
-        TaskProcess(app.worker(time_limit=time_limit, logs="off"), options.channel, options.stack_channel).run()
+        TaskProcess(
+            app.worker(state="", time_limit=time_limit, logs="off"), options.channel, options.stack_channel
+        ).run()
         return 0
     if pool and isinstance(options.prefetch, int):
         options.prefetch = min(options.prefetch * pool.size, _MAX_COUNT)
     try:
         worker = app.worker(
             *options.queue,
+            state=options.state,
             concurrency=pool.size if pool else options.concurrency,
             prefetch=options.prefetch,
             time_limit=time_limit,

@@ -162,6 +162,7 @@ class App(Registry, TaskCalls):
         self,
         *,
         queue: str = "",
+        state: str = "",
         name: str = "",
         aliases: Sequence[str] = (),
         unique: str | Callable[..., str] = "",
@@ -183,6 +184,7 @@ class App(Registry, TaskCalls):
         function: Callable[..., Any] | None = None,
         *,
         queue: str = "",
+        state: str = "",
         name: str = "",
         aliases: Sequence[str] = (),
         unique: str | Callable[..., str] = "",
@@ -202,6 +204,9 @@ class App(Registry, TaskCalls):
 
         Its tasks are submitted to `queue` (default: the app's name) under `name` (default: the function's name). After
         renaming a function, list the old name in `aliases` for as long as queued tasks may still use it.
+
+        With `state`, the function is a stage of a pipeline: its tasks are submitted in that state, and it also handles
+        the tasks that earlier stages move there, whichever function they name. See Move.
 
         `unique` is a key that only one live task of the queue may have: a template such as "charge-{order}", or a
         function that takes the same arguments. Set `shares_key` if other functions use the same keys on purpose.
@@ -224,6 +229,7 @@ class App(Registry, TaskCalls):
             log.warning('handles_cancel=%r is treated as True; did you mean "strict"?', handles_cancel)
         options = Submit(
             queue or self.name,
+            current_state=state,
             unique_mode=unique_mode,
             max_attempts=DefaultAttempts(25) if max_attempts is None else max_attempts,
             retry_backoff=backoff,
@@ -428,6 +434,7 @@ class App(Registry, TaskCalls):
     def worker(
         self,
         *queues: str,
+        state: str | None = None,
         concurrency: int = 8,
         prefetch: int | Literal["auto"] | None = None,
         queue_weights: Mapping[str, int] | None = None,
@@ -439,6 +446,7 @@ class App(Registry, TaskCalls):
     ) -> Worker[bytes]:
         """Creates a worker for the given queues, or for all of the app's queues. `corndogs-worker` runs this worker.
 
+        It claims from one `state`: by default, the one that its functions have in common, or else the default state.
         `time_limit` and `logs` replace the app's defaults. See Worker for the other options.
         """
         scalars.check_time_limit(time_limit)
@@ -456,7 +464,9 @@ class App(Registry, TaskCalls):
                 ", ".join(sorted(here)),
                 ", ".join(sorted(unknown)),
             )
-        first, *others = sorted(set(queues) or here)
+        state = self.default_state(queues) if state is None else state
+        staged = {known.queue for known in self.functions.values() if state and known.state == state}
+        first, *others = sorted(set(queues) or staged or here)
         if prefetch == "auto" and any(isinstance(known, BatchFunction) for known in self.functions.values()):
             # Prefetched tasks would start to linger early, and so form smaller batches.
             prefetch = 0
@@ -466,6 +476,7 @@ class App(Registry, TaskCalls):
             first,
             FunctionHandler(self, time_limit or self._time_limit),
             queues=others,
+            state=state,
             concurrency=concurrency,
             prefetch=prefetch,
             queue_weights=queue_weights,
@@ -478,20 +489,22 @@ class App(Registry, TaskCalls):
 
     @contextlib.contextmanager
     def working(self, *queues: str, concurrency: int = 8) -> Iterator[None]:
-        """Runs a worker in a thread for the duration of this block. Intended for tests and notebooks."""
+        """Runs a worker for each state in a thread for the duration of this block. Intended for tests and notebooks."""
         used = self.aclient
-        worker = self.worker(*queues, concurrency=concurrency)
+        workers = [self.worker(*queues, state=state, concurrency=concurrency) for state in self.states(queues)]
         loop = event_loops.loop("corndogs-working")
-        running = asyncio.run_coroutine_threadsafe(worker.run(handle_signals=False), loop)
+        running = [asyncio.run_coroutine_threadsafe(worker.run(handle_signals=False), loop) for worker in workers]
         self._working += 1
         try:
             yield
         finally:
-            worker.stop()
-            running.result()
+            for worker in workers:
+                worker.stop()
+            for each in running:
+                each.result()
             self._working -= 1
             # An enclosing `working` block may still be using the app's client.
-            for client in (worker.client, *([] if self._working else [used])):
+            for client in (*(worker.client for worker in workers), *([] if self._working else [used])):
                 asyncio.run_coroutine_threadsafe(client.close(), loop).result()
 
 

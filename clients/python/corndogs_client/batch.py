@@ -26,6 +26,7 @@ class BatchOptions(TypedDict, total=False):
     """The options that `App.batch` shares with `App.task`."""
 
     queue: str
+    state: str
     name: str
     aliases: Sequence[str]
     unique: str | Callable[..., str]

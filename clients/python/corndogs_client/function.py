@@ -61,6 +61,7 @@ class Options(TypedDict, total=False):
     """Per-task options; see Submit."""
 
     queue: str
+    state: str
     priority: int
     not_before: datetime
     run: str
@@ -124,6 +125,11 @@ class TaskFunction(Generic[P, R]):
     def queue(self) -> str:
         """The queue to which its tasks are submitted."""
         return self._options.queue
+
+    @property
+    def state(self) -> str:
+        """The state in which its tasks are submitted, and whose tasks it handles. Empty for the default state."""
+        return self._options.current_state
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls the function."""
@@ -282,6 +288,7 @@ class TaskFunction(Generic[P, R]):
         """Returns a copy of the function with different task options: fields of Submit, such as priority, run or after.
 
         With `delay`, a task can't be claimed until that duration has elapsed. `costs` replaces the function's own.
+        `state` is the state in which the task is submitted.
         """
         other = copy.copy(self)
         if "costs" in options:
@@ -290,7 +297,8 @@ class TaskFunction(Generic[P, R]):
         if delay is not None:
             other._delay = delay
         other._is_elsewhere = "queue" in options or self._is_elsewhere
-        other._options = replace(self._options, **cast(Any, options))
+        fields = {"current_state" if name == "state" else name: value for name, value in options.items()}
+        other._options = replace(self._options, **cast(Any, fields))
         if "unique_key" in options:
             other._unique = ""
         return other

@@ -13,6 +13,7 @@ from ._protocol import cost_units
 from ._runtime.cancellation import Cancellation
 from ._steps.journal import Journal, deferring_cancel
 from ._steps.memory_store import direct_journal
+from .codec import Codec
 from .errors import StepError
 from .model import DEFAULT_BACKOFF, DefaultAttempts, Progress, RetryBackoff, Submit, Task
 from .steps import Retrying, Steps
@@ -58,7 +59,7 @@ class Job(Steps, Generic[T]):
     @property
     def cancelled(self) -> bool:
         """Whether the handler should stop: the lease is lost, the time limit has expired, or the worker is shutting
-        down. Once this has returned True, the handler's work counts as unfinished, unless it returns Done or a task.
+        down. Once this has returned True, the handler's work counts as unfinished, unless it returns Done, Move or a task.
 
         A coroutine is cancelled automatically. A handler in a thread can't be, so it should check this periodically.
         """
@@ -151,7 +152,7 @@ def _count(number: float) -> int:
 @dataclass(frozen=True, slots=True)
 class Done:
     """Returned by a handler to complete the task with a result. Returning the result directly is equivalent, unless it
-    is a Next, Submit, Gather, Retry or Dead.
+    is a Next, Move, Submit, Gather, Retry or Dead.
     """
 
     result: Any = None
@@ -198,7 +199,22 @@ class Next:
     result: Any = None
 
 
-Result = Done | Next | Gather | None
+@dataclass(frozen=True, slots=True)
+class Move:
+    """Returned by a handler to move the task to `state`, where it waits for the workers of its next stage.
+
+    The task keeps its payload and its priority, unless they are given. `payload` is encoded by `codec`, or by the
+    client's codec. The attempt counts as a success, but has no result. Its durable steps are deleted, so that the next
+    stage doesn't replay them; unread signals and messages stay. An invalid move makes the task dead.
+    """
+
+    state: str
+    payload: Any = None
+    priority: int | None = None
+    codec: Codec[Any] | None = None
+
+
+Result = Done | Next | Move | Gather | None
 """The return type of a handler, for type annotations."""
 
 

@@ -265,6 +265,8 @@ class TaskFilter:
     """Selects tasks with one of these values of `Task.status`; an empty list matches no task."""
     unique_key: str | None = None
     """A list by unique key includes finished tasks. An empty key matches no task."""
+    stage: str = ""
+    """Selects tasks with this `Task.stage`, whether they wait, run or have died there."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -325,6 +325,8 @@ class Tasks:
             answer = await self._nodes.call("ListTasks", request, pb.ListTasksResponse, changes=False)
             if (wanted.statuses or wanted.unique_key or order != "uuid") and "task_statuses" not in answer.capabilities:
                 raise errors.too_old("status, unique_key and order")
+            if wanted.stage and "stages" not in answer.capabilities:
+                raise errors.too_old("stage")
             yield answer.tasks
             request.page_token = answer.next_page_token
             if not answer.next_page_token:
@@ -402,7 +404,7 @@ class Tasks:
         wanted = _filter(which)
         target = looking_pb2.BulkTarget(filter=wanted, include_in_flight=include_in_flight, max_tasks=_CHANGED_AT_ONCE)
         changed = 0
-        if wanted.statuses or wanted.unique_key:
+        if wanted.statuses or wanted.unique_key or wanted.stage:
             # A call may fail over to an older node, which ignores these fields. The uuids bound what it changes.
             wanted.is_archived = which.archived
             # Listing the newest task first excludes those that are submitted in the meantime.
@@ -463,6 +465,7 @@ def _filter(which: TaskFilter) -> looking_pb2.TaskFilter:
         run=which.run,
         statuses=[which.status] if isinstance(which.status, str) else which.status,
         unique_key=which.unique_key,
+        stage=which.stage,
         **without_none(
             is_in_flight=which.in_flight,
             is_delayed=which.delayed,

@@ -138,6 +138,9 @@ class Task(_Origin):
     status: str = field(default="", compare=False)
     """scheduled, blocked, waiting, running, retrying, suspended, dead, completed, canceled or expired. Set only by
     `Client.get` and `Tasks.list`, unless the server is too old."""
+    stage: str = ""
+    """The state in which the task waits for its workers, or from which it was claimed if it is running, dead or
+    finished. With a server before 0.7.0, it is set only in a worker."""
 
     def decode(self, codec: Codec[T] = JSON) -> T:
         """Decodes the payload with a codec."""

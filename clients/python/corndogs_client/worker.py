@@ -46,7 +46,7 @@ class Worker(Generic[T]):
 
     The handler is a coroutine function, or an ordinary function, which runs in a thread. When it returns, the task is
     completed, whatever the return value. If it returns Next, another task is submitted atomically; while that task's
-    queue is full, the worker keeps the finished task and its slot.
+    queue is full, the worker keeps the finished task and its slot. If it returns Move, the task moves to another stage.
 
     If the handler raises, the attempt fails: the task returns to the state it was claimed from, with the error as its
     last_error. It can be claimed again after the delay of a Retry, else after its own retry_backoff, else after

@@ -266,3 +266,15 @@ def test_the_shop(project):
     said = project.run("tasks.py")
     assert "the album: " in said
     assert "completed=3" in said
+
+
+def test_pipeline_stages_run_in_separate_workers(project):
+    text, _ = project.write("README.md", "Pipelines with named states")
+    first, second = re.findall(r"^    (corndogs-worker .*)$", text, re.MULTILINE)
+    # A task process builds the move, and its worker sends it.
+    project.workers += [project.command(f"{first} --processes 1 --concurrency 1"), project.command(second)]
+    assert project.script("""
+        from shop.orders import app, charge
+        task = charge.using(keep_result=True).submit(7)
+        print(app.result(task), app.client.get(task).attempt)
+    """) == "None 2\n"

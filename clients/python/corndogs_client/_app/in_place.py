@@ -25,14 +25,16 @@ from .._steps import turns
 from .._steps.journal import Attempt, Journal
 from .._steps.memory_store import MemoryStore
 from .._submits import shared_keys
-from ..job import Dead, Done, Gather, Job, Next, Retry
+from .._worker import moves
+from ..function import TaskFunction
+from ..job import Dead, Done, Gather, Job, Move, Next, Retry
 from ..model import Part, Submit, Task
 from . import django_testing
 from .contexts import InsideAround, Manager, as_async, result_in
 from .function_handler import checked
 from .in_place_steps import InPlaceMessaging
 from .key_users import KeyUsers
-from .registry import Registry
+from .registry import DEFAULT_STATE, Registry
 from .timeline import Entry, Input, Timeline
 
 T = TypeVar("T")
@@ -94,7 +96,7 @@ class InPlace:
             return shared_keys.checked(request, existing)
         timeline, task = self._start(request)
         await self._run(timeline, blocks)
-        return task
+        return self._stores[task.uuid].task
 
     def _existing(self, request: pb.SubmitTaskRequest) -> Task | None:
         """Returns the task that a server would return instead of creating one."""
@@ -166,6 +168,8 @@ class InPlace:
                 raise journal.interruption.__cause__
         elif store.was_told:
             store.end("canceled")
+        elif isinstance(result, Move):
+            self._move(timeline, entry, result, journal)
         else:
             then = [wire.submit(each, self._codec) for each in self._end(store.task, result)]
             done = self._ended[store.task.uuid]
@@ -175,15 +179,28 @@ class InPlace:
             self._keys.pass_on(store.task, then)
             timeline.complete(entry, done, then, journal.names.read_signals)
 
+    def _move(self, timeline: Timeline, entry: Entry, move: Move, journal: Journal) -> None:
+        """The task continues if a function is defined for its next stage, and otherwise rests there."""
+        task = entry.store.task
+        request = moves.request(replace(task, current_state=f"{task.stage}-working"), move, self._codec)
+        moved = replace(task, stage=move.state, payload=request.payload or task.payload, priority=request.priority)
+        if rests := self._app.function_of_stage(moved) is None:
+            moved = replace(moved, current_state=move.state)
+        self.tasks[self.tasks.index(task)] = moved
+        timeline.move(entry, moved, journal.names.read_signals, rests)
+
+    def _function(self, task: Task) -> TaskFunction[Any, Any] | None:
+        return self._app.function_of_stage(task) or self._app.functions.get(task.metadata.get(wire.FUNCTION, ""))
+
     def _check_time_limit(self, task: Task, elapsed_s: float) -> None:
-        function = self._app.functions.get(task.metadata.get(wire.FUNCTION, ""))
+        function = self._function(task)
         limit = function and (function.time_limit or (self._time_limit if function._inherits_time_limit else None))
         if function and limit and elapsed_s > limit.total_seconds():
             warn_once(f"{function.name} exceeded its time limit of {limit}, which only a worker enforces")
 
     def _journal(self, store: MemoryStore) -> Journal:
         task = replace(store.task, step_count=len(store.values), is_canceling=store.is_canceling)
-        function = self._app.functions.get(task.metadata.get(wire.FUNCTION, ""))
+        function = self._function(task)
         handles_cancel = function is not None and function.handles_cancel
         attempt = Attempt(task, self._codec, [*store.values.values()], [*store.waits], handles_cancel=handles_cancel)
         attempt.cancellation.is_task_canceling = store.is_canceling
@@ -197,6 +214,7 @@ class InPlace:
             uuid=request.uuid or str(uuid.uuid4()),
             queue=request.queue,
             current_state="completed",
+            stage=request.current_state or DEFAULT_STATE,
             submit_time=submitted,
             update_time=submitted,
             payload=request.payload,

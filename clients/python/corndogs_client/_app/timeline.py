@@ -187,6 +187,20 @@ class Timeline:
         position = self._live.index(entry)
         self._live[position : position + 1] = followers
 
+    def move(self, entry: Entry, task: Task, read: Collection[str], rests: bool) -> None:
+        """Continues a task in its next stage, unless it `rests` there."""
+        store = entry.store
+        if task.stage == store.task.stage:
+            store.task = task
+        else:
+            entry.store = self.stores[task.uuid] = MemoryStore(task, self.clock, self._submit_child, self.replays)
+            self._hand_over(store, entry.store, read)
+            if store.parent is not None:
+                parent, name = entry.store.parent = store.parent
+                parent.children[name] = entry.store
+        if rests:
+            self._live.remove(entry)
+
     def _hand_over(self, store: MemoryStore, successor: MemoryStore, read: Collection[str]) -> None:
         successor.inbox, successor.is_canceling = store.inbox, store.is_canceling
         successor.numbers = store.numbers

@@ -25,6 +25,7 @@ class StartedTask(NamedTuple):
     has_order: bool
     has_strict_cancel: bool = False
     has_log: bool = False
+    has_stages: bool = False
 
 
 class Start(NamedTuple):

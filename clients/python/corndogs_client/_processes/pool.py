@@ -106,6 +106,7 @@ class ProcessPool:
                     held.has_order,
                     held.has_strict_cancel,
                     held.log is not None,
+                    held.has_stages,
                 )
                 for held in tasks
             ]

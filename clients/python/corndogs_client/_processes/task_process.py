@@ -181,7 +181,11 @@ class _ForwardedTask(HeldTask):
         # The worker has already checked the expiry.
         self.start_by = math.inf
         self.steps, self.open_waits, self.has_recovery = task.steps, task.open_waits, task.has_recovery
-        self.has_order, self.has_strict_cancel = task.has_order, task.has_strict_cancel
+        self.has_order, self.has_strict_cancel, self.has_stages = (
+            task.has_order,
+            task.has_strict_cancel,
+            task.has_stages,
+        )
         self.position = position
         self.is_reported = False
         self._task_process = process

@@ -107,6 +107,7 @@ def task(
     made.step_count = message.step_count
     made.is_canceling = message.is_canceling
     made.status = status
+    made.stage = message.stage
     made.__class__ = Task
     return cast(Task, made)
 

@@ -16,6 +16,7 @@ from .._runtime.cancellation import Cancellation
 from .._steps.journal import Attempt, Journal
 from .._task_logs.capture import Sink
 from .._task_logs.sender import TaskLog
+from .._transport.nodes import new_key
 from ..codec import Codec
 from ..model import Progress, Task
 from .policy import BatchPolicy, Policy
@@ -49,6 +50,11 @@ class Lease(Enum):
 _ENDED = (State.REPORTING, State.DEFERRED)
 
 
+def is_success(act: pb.WorkAct | None) -> bool:
+    """Whether an operation reports finished work: it is a completion or a move."""
+    return act is not None and act.WhichOneof("act") in ("complete", "update")
+
+
 class Owner(Protocol):
     """The receiver of a task's outcome and steps."""
 
@@ -63,7 +69,7 @@ class HeldTask:
     """
 
     _lock = threading.Lock()
-    has_recovery = has_order = has_strict_cancel = False
+    has_recovery = has_order = has_strict_cancel = has_stages = False
     """Whether the server has the capability `step_recovery`."""
     open_waits: Sequence[str] = ()
     saved_at = 0.0
@@ -162,6 +168,15 @@ class HeldTask:
                 report.fallback_max_attempts = max(self.policy.max_attempts, 0)
                 report.at_most_once = self.policy.at_most_once
 
+    def add_report(self, act: pb.WorkAct) -> None:
+        """Adds the usage and the report about its function to an operation that ends the attempt."""
+        kind = act.WhichOneof("act") or ""
+        if kind != "update" or self.has_stages:
+            request = getattr(act, kind)
+            if used := self.used():
+                request.used.update(used)
+            self.describe(request.handler, self.handler_state)
+
     def begin(self) -> bool:
         """Returns whether the function may run. Must be called just before it starts."""
         with self._lock:
@@ -200,11 +215,14 @@ class HeldTask:
             self.log.end(is_completed and not self.cancelled.is_task_canceling)
 
     def drop_stale_guard(self, act: pb.WorkAct) -> bool:
-        """Makes a completion depend only on its attempt once a timeout may have changed the task's state."""
+        """Makes a completion or a move depend only on its attempt once a timeout may have changed the task's state."""
         is_expired = self.lease is Lease.EXPIRED or (self.lease is not Lease.LOST and event_loops.now() >= self.until)
-        if not is_expired or not act.complete.current_state:
+        request = act.update if act.HasField("update") else act.complete
+        if not is_expired or not request.current_state:
             return False
-        act.complete.queue = act.complete.current_state = ""
+        request.queue = request.current_state = ""
+        # A changed request needs a new idempotency key.
+        act.key = act.key and new_key()
         return True
 
     def unwind(self) -> None:

@@ -23,7 +23,7 @@ from . import outcomes, steps
 from .abandoned import Abandoned
 from .handler import Handler
 from .handler_reports import HandlerReports
-from .held_task import HeldTask, Lease, State
+from .held_task import HeldTask, Lease, State, is_success
 from .reporter import Reporter
 from .session import Prefetch, Session
 from .slots import Slots
@@ -125,6 +125,8 @@ class Leases:
         return 0 < self.slots.concurrency <= self._abandoned.unhealthy_count
 
     def take(self, message: pb.Task, is_late: bool = False, is_prefetched: bool = False) -> None:
+        # Servers before 0.7.0 report no stage, but the claim has swapped the two states.
+        message.stage = message.stage or message.auto_target_state
         # The task may have arrived at any time since the last check.
         held = HeldTask(message, self._policy, self, self._expiry(self.checked_at))
         self._held[held.task.uuid, held.task.attempt] = held
@@ -137,6 +139,7 @@ class Leases:
         held.has_order = "step_order" in self.session.server.capabilities
         held.has_strict_cancel = "strict_cancel" in self.session.server.capabilities
         held.has_recovery = "step_recovery" in self.session.server.capabilities
+        held.has_stages = "stages" in self.session.server.capabilities
         is_late = is_late or held.since < self._doubt_leases_until
         if is_late or held.task.step_count or _legacy.may_omit_failures(message, self.session.server.capabilities):
             self.slots.add(held, 0)
@@ -293,11 +296,11 @@ class Leases:
     def ended(self, held: HeldTask, act: pb.WorkAct | None) -> None:
         act = held.timeout_failure or act
         # A next task may have to wait for capacity in its queue.
-        is_plain = act is not None and act.HasField("complete") and not act.complete.HasField("next_task")
+        is_plain = act is not None and is_success(act) and not act.complete.HasField("next_task")
         is_plain = is_plain and held.lease is Lease.HELD
         if act is not None and is_plain and not held.used() and not self.session.stream.closed:
             # The usual case avoids the cost of an asyncio task.
-            held.describe(act.complete.handler, pb.HANDLER_STATE_ENDED)
+            held.add_report(act)
             sent = self.session.stream.act(held, act, self._client._nodes.retry_for_s)
             sent.add_done_callback(partial(self._confirm, held, act))
         else:
@@ -305,7 +308,7 @@ class Leases:
         self.slots.end(held, is_plain)
 
     def ended_late(self, held: HeldTask, act: pb.WorkAct | None) -> None:
-        is_done = act is not None and act.HasField("complete") and not held.is_overdue(held.ended)
+        is_done = is_success(act) and not held.is_overdue(held.ended)
         # After a shutdown, a function is followed only while the client is open.
         if is_done and held.is_lost and (not self._is_closed or held in self._followed.values()):
             held.late_report = self._spawn(self.reporter.report(held, act))
@@ -320,12 +323,11 @@ class Leases:
             self._forget(held)
 
     async def _finish(self, held: HeldTask, act: pb.WorkAct | None, sent: Response | None = None) -> None:
-        is_done = act is not None and act.HasField("complete")
         try:
             if held.timeout_report is not None:
                 await held.timeout_report
             # Finished work is sent even without a lease: the server decides by the attempt whether it counts.
-            elif held.lease is not Lease.SETTLED and (is_done or not held.is_lost):
+            elif held.lease is not Lease.SETTLED and (is_success(act) or not held.is_lost):
                 await self.reporter.report(held, act, sent)
         except Exception:
             log.exception("%s: processing failed unexpectedly", held)

@@ -1,4 +1,4 @@
-"""Builds the operations that complete, fail or release a task."""
+"""Builds the operations that complete, move, fail or release a task."""
 
 import asyncio
 import concurrent.futures
@@ -18,9 +18,9 @@ from .._steps.failures import leaves
 from .._steps.races import UnknownWinner
 from ..codec import RAW, Codec
 from ..errors import Canceled, StepError, Suspended
-from ..job import Dead, Done, Gather, Next, Retry
+from ..job import Dead, Done, Gather, Move, Next, Retry
 from ..model import RetryBackoff, Submit, Task
-from . import error_details
+from . import error_details, moves
 from .held_task import HeldTask
 
 log = logs.logger()
@@ -47,17 +47,21 @@ def returned(held: HeldTask, result: Any, codec: Codec[Any]) -> pb.WorkAct | Non
     if isinstance(result, Retry | Dead):
         return raised(held, result)
     held.close()
-    if held.cancelled.was_seen and not isinstance(result, Done | Next | Submit | Gather):
+    if held.cancelled.was_seen and not isinstance(result, Done | Next | Move | Submit | Gather):
         # The function may have swallowed the cancellation in the middle of its work.
         return None
+    was_canceled = held.journal is not None and held.journal.cancel_state.was_raised
     try:
-        completion = _completed(held.task, result, codec)
+        if isinstance(result, Move) and not was_canceled:
+            return moves.operation(held, result, codec)
+        # A task whose handler has received Canceled ends, instead of reaching its next stage.
+        completion = _completed(held.task, None if isinstance(result, Move) else result, codec)
     except Exception as error:
         return raised(held, Rejected(error))
     if held.has_recovery and (held.journal or held.steps or completion.complete.HasField("next_task")):
         completion.complete.read_signals.SetInParent()
         completion.complete.read_signals.names.extend(held.journal.names.read_signals if held.journal else ())
-    if (forgotten := tracing.scope().unsubmitted) and not (held.journal and held.journal.cancel_state.was_raised):
+    if (forgotten := tracing.scope().unsubmitted) and not was_canceled:
         warn_once(f"a handler built {forgotten}.task(…), but neither returned nor submitted it")
     return completion
 

@@ -105,7 +105,7 @@ class Poller:
         # A worker whose slots are all occupied sends no claims.
         headers = self._headers + abandoned_header(self._holder)
         answer = await self._nodes.call(
-            method, request, kind, fenced=True, headers=headers, retry_for_s=max(timeout_s, 0.1)
+            method, request, kind, key=act.key, fenced=True, headers=headers, retry_for_s=max(timeout_s, 0.1)
         )
         is_step = what in ("begin_step", "save_step")
         if not answer.HasField("step" if is_step else "task"):

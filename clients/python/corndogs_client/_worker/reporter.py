@@ -11,7 +11,7 @@ from .._runtime import event_loops, logs
 from .._runtime.event_loops import wait_first
 from .._runtime.log_throttle import LogThrottle
 from . import outcomes
-from .held_task import HeldTask, Lease, State
+from .held_task import HeldTask, Lease, State, is_success
 from .session import Session
 from .stream import Response
 
@@ -97,15 +97,13 @@ class Reporter:
             act = pb.WorkAct(
                 release=pb.ReleaseTaskRequest(uuid=name, attempt=held.task.attempt, has_begun=held.began > 0)
             )
-        request = getattr(act, act.WhichOneof("act") or "")
-        request.used.update(held.used())
-        held.describe(request.handler, held.handler_state)
+        held.add_report(act)
 
         if act.HasField("fail"):
             await self._send_last_progress(held)
         try:
             answer = await self.deliver(held, act, sent)
-            held.end_log(is_completed=answer is not None and act.HasField("complete"))
+            held.end_log(is_completed=answer is not None and is_success(act))
             if not answer and not act.HasField("release"):
                 log.warning("task %s: no longer exists; abandoning the attempt", name)
             elif answer and held.policy.on_dead and act.HasField("fail"):
@@ -116,7 +114,7 @@ class Reporter:
         except errors.LeaseLost as error:
             log.warning("task %s: lease lost; abandoning the attempt: %s", name, error)
         except errors.CorndogsError as error:
-            if not act.HasField("complete"):
+            if not is_success(act):
                 held.lease = Lease.EXPIRED
                 log.warning("task %s: release failed; its lease will expire instead: %s", name, error)
             elif _is_full(error, act):

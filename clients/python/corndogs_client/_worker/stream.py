@@ -20,7 +20,7 @@ from .._transport import retry_after
 from .._transport.node import Connection
 from .._transport.nodes import Nodes
 from .._transport.token_file import Metadata
-from .held_task import HeldTask
+from .held_task import HeldTask, is_success
 
 log = logs.logger()
 
@@ -255,7 +255,7 @@ class Stream:
             self._untranslated.append(pending)
         else:
             self._unsent.append(_legacy.translate(pending.act, pending.held.message, self._server.capabilities))
-        if pending.act.HasField("complete"):
+        if is_success(pending.act):
             self.write_soon()
         else:
             self._wake_writer.set()
