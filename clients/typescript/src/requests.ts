@@ -25,7 +25,7 @@ import * as wire from "./wire.js";
 export const DEFAULT_ATTEMPTS = 25;
 export const DEFAULT_BACKOFF = { initial: 1, cap: 3600, factorPercent: 200, jitterPercent: 20 } satisfies wire.Backoff;
 
-const COMMON = "queue priority maxAttempts backoff expiresIn keepResult uniqueMode sharesKey metadata unique costs";
+const COMMON = "queue state priority maxAttempts backoff expiresIn keepResult uniqueMode sharesKey metadata unique costs";
 export const OF_DEFINITIONS = `${COMMON} labels timeLimit handlesCancel aliases input output`.split(" ");
 const OF_SUBMITS = `${COMMON} delay notBefore uuid run after before ifPartFails`.split(" ");
 
@@ -187,6 +187,7 @@ export async function requestOf(submission: SubmissionData, from: Inherited): Pr
   warnOfIgnored(submission, metadata, warn);
   return {
     queue: own.queue || definition.queue,
+    currentState: own.state ?? usual.state,
     payload: toBase64(json),
     metadata: { ...(metadata.traceparent ? undefined : trace), ...sharing, ...metadata, [wire.FUNCTION]: definition.name },
     priority: int64("priority", own.priority ?? usual.priority),

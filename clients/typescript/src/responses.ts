@@ -15,6 +15,11 @@ export interface Task<Result = unknown> {
   readonly queue: string;
   /** `submitted`, `submitted-working`, `completed`, `dead`, `canceled` or `expired`, unless custom states are used. */
   readonly state: string;
+  /**
+   * The state in which it waits for its workers, or from which it was claimed if it is running, dead or finished. With a
+   * server before 0.7.0, it is set only in a worker.
+   */
+  readonly stage?: string;
   /** Its input as parsed JSON, or a string if the payload is not JSON. */
   readonly input: unknown;
   /** The number of times it was delivered to a worker. */
@@ -100,6 +105,7 @@ export function taskOf<Result>(task: wire.Task): Task<Result> {
     name: task.metadata?.[wire.FUNCTION] ?? "",
     queue: task.queue,
     state: task.currentState ?? "",
+    stage: task.stage,
     input: jsonOrText(task.payload),
     attempt: Number(task.attempt ?? 0),
     failedAttempts: Number(task.failedAttempts ?? 0),

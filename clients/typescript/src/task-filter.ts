@@ -17,6 +17,8 @@ export interface TaskFilter<Args = unknown, Result = unknown> {
   status?: Status | readonly Status[];
   /** Such as `dead`, or a state that the application defines. */
   state?: string;
+  /** Tasks of this stage, whether they wait, run or have died there. */
+  stage?: string;
   /** The unique key. A list by key includes finished tasks. */
   unique?: string;
   /** An empty list matches no task. */
@@ -41,14 +43,15 @@ export interface ListedTask<Args = unknown, Result = unknown> extends FoundTask<
 
 /** Returns one protocol filter for each name of the definition. */
 export function filtersOf(filter: TaskFilter): object[] {
-  checkNames(filter, ["of", "queue", "status", "state", "unique", "uuids", "run", "metadata"]);
-  const { of, queue = of?.queue, status, state, unique, uuids, run, metadata } = filter;
+  checkNames(filter, ["of", "queue", "status", "state", "stage", "unique", "uuids", "run", "metadata"]);
+  const { of, queue = of?.queue, status, state, stage, unique, uuids, run, metadata } = filter;
   // The server would treat these as no restriction.
   if ([status, unique, uuids].some((given) => given?.length === 0)) return [];
   const common = {
     queue,
     statuses: status && [status].flat(),
     currentState: state,
+    stage,
     uniqueKey: unique,
     uuids,
     run,

@@ -29,6 +29,11 @@ export type TaskRef = string | { readonly uuid: string };
 export interface CommonOptions {
   /** Default: `default`. */
   queue?: string;
+  /**
+   * The state in which the task waits; default: `submitted`. A definition with a state is a stage of a pipeline: its
+   * handler also receives the tasks that earlier stages `move` there, whichever function they name.
+   */
+  state?: string;
   /** Tasks with a higher priority are claimed first; default: 0. */
   priority?: number | bigint;
   /**

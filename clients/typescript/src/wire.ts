@@ -8,6 +8,8 @@ export type Amounts = Record<string, Int64>;
 
 /** The metadata key that names a task's function. */
 export const FUNCTION = "function";
+/** The stage of a task that was submitted without a state, unless the server has another default. */
+export const DEFAULT_STATE = "submitted";
 /** The maximum number of tasks in one request or response. */
 export const MAX_BATCH = 1000;
 /** The JSON size of the tasks in one worker operation. A larger one is rejected with the same code as for a full queue. */
@@ -35,6 +37,7 @@ export interface Progress {
 /** The fields that a task and its submit request share. */
 interface Common {
   queue: string;
+  currentState?: string;
   payload?: string;
   priority?: Int64;
   notBefore?: Int64;
@@ -49,8 +52,8 @@ interface Common {
 
 export interface Task extends Common {
   uuid: string;
-  currentState?: string;
   autoTargetState?: string;
+  stage?: string;
   submitTime?: Int64;
   updateTime?: Int64;
   startBy?: Int64;
@@ -112,6 +115,17 @@ export interface Part extends Outcome {
 export interface Complete extends Outcome {
   nextTask?: Submit;
   furtherTasks?: Submit[];
+  readSignals?: { names: string[] };
+  /** Sent as an update instead of the completion. */
+  move?: Move;
+}
+
+export interface Move {
+  newState: string;
+  payload?: string;
+  priority?: Int64;
+  /** This and `readSignals` require the capability `stages`, as do the usage and the handler report. */
+  clearSteps?: boolean;
   readSignals?: { names: string[] };
 }
 

@@ -41,6 +41,24 @@ test("in place, tasks run with their schemas and what comes next", async () => {
   assert.deepEqual([first?.state, first?.metadata.n, first?.used, first?.progress?.total], ["completed", "3", { tokens: 3 }, 2]);
 });
 
+const charge = defineTask<{ order: number; chains?: boolean }>("charge", { state: "new", keepResult: true });
+const pack = defineTask<{ receipt: string }, string>("pack", { state: "paid" });
+const pipeline = new Worker(new Client({ logger: recorder() }))
+  .handle(charge, ({ order, chains }, { move, next }) => {
+    move("paid", { input: { receipt: `R-${order}` } });
+    if (chains) next(sum.with());
+  })
+  .handle(pack, ({ receipt }, { task }) => `${task.stage} ${receipt}`);
+
+test("the test modes run all stages of a pipeline, but a worker needs one state", async () => {
+  const { client } = pipeline;
+  const packs = async () => assert.equal(await client.result(await client.submit(charge, { order: 7 })), "paid R-7");
+  await inPlace(pipeline, packs);
+  await withServer(pipeline, packs);
+  await inPlace(pipeline, () => assert.rejects(client.submit(charge, { order: 7, chains: true }), /cannot be combined/));
+  await assert.rejects(pipeline.run(), /one state/);
+});
+
 test("in place, the submit throws what went wrong", async () => {
   const ran = await inPlace(worker, async () => {
     await assert.rejects(client.submit(square, { n: -1 }), Dead);

@@ -43,6 +43,7 @@ const program = z.strictObject({ steps: z.array(z.any()) });
 const act = corndogs.defineTask("act", { input: program, keepResult: true });
 const cancelable = corndogs.defineTask("cancelable", { input: program, keepResult: true, handlesCancel: true });
 const strict = corndogs.defineTask("strict", { input: program, keepResult: true, handlesCancel: "strict" });
+const staged = (state: string, queue?: string) => corndogs.defineTask("staged", { input: program, queue, state });
 const bulk = corndogs.defineTask<{ n: number; mode: string }, number>("bulk");
 const values = corndogs.defineTask("values", {
   keepResult: true,
@@ -189,6 +190,7 @@ function alternativeOf(step: Loose): Alternative {
 
 async function runInPlace({ function: name, steps, replay, inputs = [] }: Loose): Promise<object> {
   const worker = new Worker(client).handle(act, doSteps).handle(cancelable, doSteps).handle(strict, doSteps);
+  worker.handle(staged("paid"), doSteps);
   let outcome = {};
   const test = async () => {
     const task = await client.submit(definitionOf(name), { steps }, { maxAttempts: 1 });
@@ -223,10 +225,11 @@ const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
     }
   },
   submit: async ({ queue, unique_key }) => void (await client.submit(act, { steps: [] }, { queue, unique: unique_key })),
-  next: ({ queue, times = 0 }, { next }) => {
+  next: ({ queue, state, times = 0 }, { next }) => {
     const metadata = Object.fromEntries(Array.from({ length: times }, (_, number) => [`key${number}`, "value"]));
-    next(act.with({ steps: [] }, { queue, metadata }));
+    next(act.with({ steps: [] }, { queue, state, metadata }));
   },
+  move: ({ state, steps, priority }, { move }) => move(state, { input: steps && { steps }, priority }),
   fail_first: ({ times }, { task }) => {
     if (task.attempt <= times) throw new Error("not yet");
   },
@@ -308,17 +311,18 @@ async function doBatch(items: readonly BatchItem<{ n: number; mode: string }>[],
   return items.map(({ args: { n, mode }, job }) => {
     job.used({ tokens: n });
     if (mode === "raise") throw new Error("bad batch");
+    if (mode === "move") job.move("paid");
     if (mode === "retry") return new RetryAfter({ seconds: 100 });
     return mode === "error" ? new Error(`bad item ${n}`) : 2 * n;
   });
 }
 
-function filterOf({ queue, statuses, state, unique_key }: Loose): corndogs.TaskFilter {
-  return JSON.parse(JSON.stringify({ queue, status: statuses, state, unique: unique_key }));
+function filterOf({ queue, statuses, state, stage, unique_key }: Loose): corndogs.TaskFilter {
+  return JSON.parse(JSON.stringify({ queue, status: statuses, state, stage, unique: unique_key }));
 }
 
 function summaryOf(task: corndogs.FoundTask | undefined): object | undefined {
-  return task && { uuid: task.uuid, status: task.status ?? "", arguments: task.input ?? null };
+  return task && { uuid: task.uuid, status: task.status ?? "", stage: task.stage ?? "", arguments: task.input ?? null };
 }
 
 const REQUESTS: Record<string, (request: Loose) => unknown> = {
@@ -332,7 +336,7 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
     const options = { queue, uuid, priority, expiresIn, signal, backoff: backoff_s && { initial: { seconds: backoff_s } } };
     if (name !== "act") return (await client.submit(values, { ...input, moment: new Date(input.moment) }, options)).uuid;
     const key = { unique: rest.unique_key, uniqueMode: rest.unique_mode, sharesKey: rest.shares_key };
-    const task = await client.submit(act, input, { ...options, ...key });
+    const task = await client.submit(act, input, { ...options, ...key, state: rest.state });
     if (rest.result_timeout_s) await client.result(task, { signal: timeoutOf(rest.result_timeout_s) });
     return task.uuid;
   },
@@ -378,12 +382,15 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
     queue_weights,
     batch_size,
     linger_s,
+    state,
+    stage,
     hooks = [],
-    functions = batch_size ? [] : ["act", "values"],
+    functions = batch_size || stage ? [] : ["act", "values"],
   }) => {
     const worker = new Worker(client, {
       queues: [...new Set([queue, ...Object.keys(queue_weights ?? {})])],
       queueWeights: queue_weights,
+      state,
       concurrency,
       prefetch,
       maxAbandoned: max_abandoned,
@@ -393,6 +400,7 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
       around: hooks.includes("around") ? around : undefined,
       onDead: hooks.includes("on_dead") ? onDead : undefined,
     });
+    if (stage) worker.handle(staged(stage, queue), doSteps);
     if (batch_size) worker.handleBatch(bulk, { size: batch_size, linger: { seconds: linger_s } }, doBatch);
     const options = { maxAttempts: max_attempts, timeLimit: time_limit_s && { seconds: time_limit_s } };
     for (const each of [act, cancelable, strict])

@@ -87,8 +87,8 @@ export class Lease {
   /** Whether the lease ran out on this process's clock before the server reported it as lost. */
   #hasExpired = false;
   #isOverdue = false;
-  /** The latest completion request, which a reconnect encodes again. */
-  #completion: { uuid: string; currentState?: string } | undefined;
+  /** The latest completion or move, which a reconnect encodes again. */
+  #completion: (wire.Operation & { request: { currentState?: string } }) | undefined;
   /** The earliest time at which the lease expires. */
   #until: number;
   #extendAt: number;
@@ -160,7 +160,10 @@ export class Lease {
 
   /** A timeout changes the task's state, but only a claim changes its attempt. */
   #dropStaleState(): void {
-    if (this.#hasExpired && this.#completion) this.#completion.currentState = "";
+    if (!this.#hasExpired || !this.#completion?.request.currentState) return;
+    this.#completion.request.currentState = "";
+    // A changed request needs a new idempotency key.
+    this.#completion.key &&= randomUUID();
   }
 
   /** Releases the task unless it has started. Returns whether it did. */
@@ -304,22 +307,24 @@ export class Lease {
   }
 
   async #complete(complete: wire.Complete, fallback: wire.Fallback | undefined): Promise<CorndogsError | undefined> {
-    const error = await this.#sendCompletion({ ...complete, used: this.used, handler: this.run?.report() });
+    const { move } = complete;
+    const report = (!move || move.clearSteps) && { used: this.used, handler: this.run?.report() };
+    const error = await this.#sendCompletion(move ? "update" : "complete", { ...(move ?? complete), ...report });
     if (error && isFull(error)) return this.#isLost ? error : this.#report("release", { hasBegun: true });
     if (!error || error.code === "unavailable" || error.code === "not_found" || error.reason === "lease_lost") return error;
 
     // After a permanent rejection, such as of an invalid next task, a retry would only repeat the finished work.
     const retryAfter = TRANSIENT.includes(error.code) || error.reason === "gateway" ? undefined : -1;
     if (await this.#fail({ message: truncate(error.message, 1024), retryAfter }, fallback)) return error;
-    this.#owner.log.error(`${this}: failed because the server rejected its completion: ${error.message}`);
+    this.#owner.log.error(`${this}: failed because the server rejected its ${move ? "move" : "completion"}: ${error.message}`);
     return undefined;
   }
 
   /** Finished work outlasts an outage of any length, unless the task has been claimed again. */
-  async #sendCompletion(fields: object): Promise<CorndogsError | undefined> {
+  async #sendCompletion(kind: "complete" | "update", fields: object): Promise<CorndogsError | undefined> {
     for (;;) {
       const hadExpired = this.#hasExpired;
-      const { error } = await this.#sendUntilItFits("complete", fields);
+      const { error } = await this.#sendUntilItFits(kind, fields);
       this.hasCompleted = !error;
       const isOutage = error?.code === "unavailable" && !isFull(error) && error.reason !== "gateway";
       if (isOutage && this.#owner.phase === "running") await sleep(FULL_FIRST_MS);
@@ -364,14 +369,18 @@ export class Lease {
   }
 
   #send(kind: wire.Operation["kind"], fields: object, until: number): Promise<Reply> {
+    // A resent move must repeat its key.
+    if (kind === "update" && this.#completion) return this.#owner.session.act(this.#completion, until);
     const { uuid, queue, currentState, attempt } = this.task;
-    const checksState = kind === "complete" || kind === "fail" || kind === "extend";
+    const isCompletion = kind === "complete" || kind === "update";
+    const checksState = isCompletion || kind === "fail" || kind === "extend";
     const request = checksState ? { uuid, queue, currentState, attempt, ...fields } : { uuid, attempt, ...fields };
-    if (kind === "complete") this.#completion = request;
-    this.#dropStaleState();
     // The frequent operations are idempotent without a key, which the server would have to store.
     const isFrequent =
       kind === "extend" || kind === "saveStep" || kind === "beginStep" || (kind === "complete" && this.#state === "completing");
-    return this.#owner.session.act({ kind, request, task: this.task, key: isFrequent ? undefined : randomUUID() }, until);
+    const operation = { kind, request, task: this.task, key: isFrequent ? undefined : randomUUID() };
+    if (isCompletion) this.#completion = operation;
+    this.#dropStaleState();
+    return this.#owner.session.act(operation, until);
   }
 }

@@ -114,6 +114,8 @@ export class Leases implements Holder, LeaseOwner {
     const leases = tasks.map((task, at) => {
       const cell = { cells, index: firstIndex + CELL_LENGTH * at };
       if (at >= credit) setSlotDeadline(cell, slotBy);
+      // Servers before 0.7.0 report no stage, but the claim has swapped the two states.
+      task.stage ??= task.autoTargetState;
       return new Lease(this, this.#accepted++, task, cell);
     });
     this.#hasPrefetched ||= tasks.length > credit;
@@ -138,6 +140,7 @@ export class Leases implements Holder, LeaseOwner {
       hasRecovery,
       hasOrder: capabilities.includes("step_order"),
       hasStrictCancel: capabilities.includes("strict_cancel"),
+      hasStages: capabilities.includes("stages"),
     });
   }
 

@@ -107,7 +107,8 @@ async function run(): Promise<void> {
     healthServer = await serveHealth(setup.healthAddress, () => vitals.problem());
     log.info(`serving the health check on port ${(healthServer.address() as net.AddressInfo).port}`);
   }
-  log.info(`started: claiming tasks of ${setup.queues.join(", ")} from ${settings.addresses.join(", ")}`);
+  const inState = setup.state ? ` in the state ${setup.state}` : "";
+  log.info(`started: claiming tasks of ${setup.queues.join(", ")}${inState} from ${settings.addresses.join(", ")}`);
   await Promise.race([leases.session.run(), stopping.promise]).finally(() => leases.shutDown(hurried.promise));
   await leases.logs?.flush();
 }

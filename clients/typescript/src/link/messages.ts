@@ -10,6 +10,8 @@ import * as wire from "../wire.js";
 export interface Setup {
   settings: Settings;
   queues: string[];
+  /** Unset for the server's default state. */
+  state: string | undefined;
   queueWeights: Record<string, number> | undefined;
   name: string;
   concurrency: number;
@@ -71,6 +73,7 @@ export interface HeldTask extends Cell {
   hasRecovery: boolean;
   hasOrder: boolean;
   hasStrictCancel: boolean;
+  hasStages: boolean;
 }
 
 /** An operation on a task's durable values. */
@@ -113,6 +116,8 @@ export interface Delivery {
   hasOrder: boolean;
   /** Whether it has `strict_cancel`. */
   hasStrictCancel: boolean;
+  /** Whether it has `stages`. */
+  hasStages: boolean;
 }
 
 export interface Abort {

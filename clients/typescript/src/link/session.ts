@@ -63,8 +63,15 @@ export class Session implements StreamOwner {
   }
 
   claim(): object {
-    const { queues, queueWeights, name: worker, leaseS: overrideTimeout } = this.#setup;
-    return { queue: queues[0], queues: queues.slice(1), worker, overrideTimeout, ...(!this.#omitsWeights && { queueWeights }) };
+    const { queues, state: currentState, queueWeights, name: worker, leaseS: overrideTimeout } = this.#setup;
+    return {
+      queue: queues[0],
+      queues: queues.slice(1),
+      currentState,
+      worker,
+      overrideTimeout,
+      ...(!this.#omitsWeights && { queueWeights }),
+    };
   }
 
   announce(capabilities: readonly string[]): void {

@@ -158,6 +158,10 @@ export class InlineRunner implements TaskHost {
     }
     if (current.wasToldOfCancel) current.cancel(true);
     if (!completion || !current.isLive) return [];
+    if (completion.move) {
+      current.next = this.#move(current, completion.move);
+      return [];
+    }
 
     const { nextTask, furtherTasks = [], readSignals, ...outcome } = completion;
     const bytes = Buffer.byteLength(outcome.result ?? "", "base64");
@@ -169,6 +173,20 @@ export class InlineRunner implements TaskHost {
     const further = furtherTasks.flatMap((submit) => (this.existing(submit) ? [] : this.#create(submit, clock)));
     if (!this.existing(nextTask)) current.next = this.#nextOf(current, nextTask, readSignals?.names ?? []);
     return further;
+  }
+
+  /** The task continues if a handler is defined for its next stage, and otherwise rests there. */
+  #move(current: InlineTask, { newState: stage, payload, priority, readSignals }: wire.Move): InlineTask | undefined {
+    const { task, submit, clock, values } = current;
+    const keepsSteps = stage === task.stage;
+    Object.assign(task, { stage, currentState: stage, payload: payload ?? task.payload, priority });
+    if (!this.#worker.handlers.ofStage(task)) return undefined;
+    Object.assign(task, { currentState: `${stage}-working`, attempt: Number(task.attempt) + 1, notBefore: undefined });
+    const next = new InlineTask(submit, clock, this, task);
+    if (keepsSteps) Object.assign(next, { values });
+    else values.handOver(next.values, readSignals?.names ?? []);
+    this.keys.add(next);
+    return next;
   }
 
   #checkParts(join: InlineTask): void {
@@ -209,6 +227,7 @@ export class InlineRunner implements TaskHost {
       hasRecovery: true,
       hasOrder: true,
       hasStrictCancel: true,
+      hasStages: true,
       isInline: true,
       now: () => current.clock.now,
     });

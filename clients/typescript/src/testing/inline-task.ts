@@ -8,7 +8,6 @@ import * as wire from "../wire.js";
 import { InlineValues, type Message } from "./inline-values.js";
 import type { VirtualClock } from "./virtual-clock.js";
 
-const LIVE = "submitted-working";
 const MAX_OPENED_LOSERS = 32;
 
 export interface TaskHost {
@@ -42,12 +41,15 @@ export class InlineTask {
   #isCompensating = false;
   #openedLosers = 0;
 
-  constructor(submit: wire.Submit, clock: VirtualClock, host: TaskHost) {
+  /** `moved` is the task of an earlier stage, which this one continues. */
+  constructor(submit: wire.Submit, clock: VirtualClock, host: TaskHost, moved?: wire.Task) {
+    const stage = submit.currentState || wire.DEFAULT_STATE;
     const time = String(BigInt(Math.floor(clock.now)) * 1_000_000n);
-    this.task = {
+    this.task = moved ?? {
       ...submit,
       uuid: submit.uuid ?? randomUUID(),
-      currentState: LIVE,
+      currentState: `${stage}-working`,
+      stage,
       attempt: 1,
       submitTime: time,
       updateTime: time,
@@ -58,7 +60,7 @@ export class InlineTask {
   }
 
   get isLive(): boolean {
-    return this.task.currentState === LIVE;
+    return this.task.currentState === `${this.task.stage}-working`;
   }
 
   /** The last of its next tasks so far. */

@@ -105,12 +105,13 @@ export async function withServer<Value>(
   const { retryForMs, tryTimeoutMs } = settings;
   const ours = new Connection({ addresses: [server.address], retryForMs, tryTimeoutMs }, { logger: connection.log });
   Object.assign(connection, { settings: ours.settings, caller: ours.caller });
+  const stages = worker.stages();
   try {
-    const running = worker.run({ signal: new AbortController().signal });
+    const running = Promise.all(stages.map((each) => each.run({ signal: new AbortController().signal })));
     // If the server rejects the worker, fail the test, which would otherwise wait indefinitely.
     return await Promise.race([test(server), running.then(() => new Promise<never>(() => {}))]);
   } finally {
-    await worker.stop({ now: true });
+    await Promise.all(stages.map((each) => each.stop({ now: true })));
     Object.assign(connection, { settings, caller });
     redirected.delete(connection);
     await server.stop();

@@ -160,6 +160,10 @@ class TaskRunner implements Listener, Item {
     return this.#held.hasStrictCancel;
   }
 
+  get hasStages(): boolean {
+    return this.#held.hasStages;
+  }
+
   get hasRecovery(): boolean {
     return this.#held.hasRecovery;
   }

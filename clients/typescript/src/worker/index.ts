@@ -13,6 +13,7 @@ export {
 } from "../errors.js";
 export { currentJob, type Job } from "./job.js";
 export { taskLogMeta, taskLogStream } from "./log-capture.js";
+export type { MoveOptions } from "./move.js";
 export type { Around, Batch, BatchItem, DeadHook } from "./registry.js";
 export type { Alternative, Child, DurableSteps, StepOptions, WaitOptions, Winner } from "./step-types.js";
 export { type BatchHandler, type BatchOptions, type Handler, type Health, Worker, type WorkerOptions } from "./worker.js";

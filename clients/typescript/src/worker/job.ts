@@ -14,6 +14,7 @@ import { checkRestored } from "../values.js";
 import * as wire from "../wire.js";
 import { Cancellation } from "./cancellation.js";
 import { Journal } from "./journal.js";
+import { type MoveOptions, moveOf } from "./move.js";
 import type { Registration } from "./registry.js";
 import { Scheduler } from "./scheduler.js";
 import type { DurableSteps } from "./step-types.js";
@@ -55,6 +56,13 @@ export interface Job extends DurableSteps {
   next(...submissions: Submission[]): void;
   /** Like `next`, for parts and a join that starts once they have finished (fan-out/fan-in). */
   gather(parts: Iterable<Submission>, join: Submission): void;
+  /**
+   * Once the handler has returned, moves the task to `state` instead of completing it, where it waits for the workers of
+   * its next stage. The handler's result is discarded. Its durable steps are deleted, so that the next stage doesn't
+   * replay them; unread signals and messages stay. The last call counts. A move that is invalid, or is combined with
+   * `next` or `gather`, makes the task dead.
+   */
+  move(state: string, options?: MoveOptions): void;
   /** In a join, returns the outcomes of its parts, in order. Pass their definition to get typed results. */
   parts<Result = unknown>(of?: ResultOptions<Result>["of"]): Promise<Part<Result>[]>;
 }
@@ -71,6 +79,8 @@ export interface Listener {
   readonly hasOrder: boolean;
   /** Whether it has `strict_cancel`. */
   readonly hasStrictCancel: boolean;
+  /** Whether it has `stages`. */
+  readonly hasStages: boolean;
   /** Set by `inPlace`. */
   readonly isInline?: boolean;
   /** Replaces `Date.now` for sleeps. */
@@ -150,6 +160,7 @@ export class Attempt implements CurrentAttempt {
   #timeLimitMs: number | undefined;
   #durable: Durable | undefined;
   #shown: Task | undefined;
+  #move: Promise<wire.Move> | undefined;
   readonly unused = new Set<Submission>();
   fallback: wire.Fallback | undefined;
   log: CurrentAttempt["log"];
@@ -181,6 +192,7 @@ export class Attempt implements CurrentAttempt {
       used: (units) => listener.used(this.#add(units)),
       next: (...submissions) => this.#follow((from) => Promise.all(submissions.map((each) => requestOf(each, from)))),
       gather: (parts, join) => this.#follow((from) => gatherRequests(parts, join, from)),
+      move: (state, options) => this.#recordMove(state, options),
       parts: (of) => client.parts(task, { of, signal: this.#aborter.signal }),
     };
     Object.defineProperty(members, ATTEMPT, { value: this });
@@ -313,7 +325,27 @@ export class Attempt implements CurrentAttempt {
     this.#next.push(requests);
   }
 
-  /** Builds the completion after the handler has returned. Throws if the next tasks are invalid. */
+  #recordMove(state: string, options: MoveOptions | undefined): void {
+    if (this.hasReturned) throw new Error("move: the handler has already returned; check for a missing `await`");
+    if (this.#durable?.steps.running)
+      this.#warn("a replay skips a saved step, and loses a `move` inside it; call it in the handler");
+    this.#move = (async () => moveOf(this.task, state, options))();
+    // `completion` throws any error in this request.
+    this.#move.catch(() => {});
+  }
+
+  /** Adapts a move to the server. Throws if it can't be sent. */
+  #completeMove(move: wire.Move): wire.Move {
+    if (this.#next.length > 0) throw new TypeError("move: cannot be combined with `next` or `gather`, which need a completion");
+    if (this.#listener.hasStages)
+      return { ...move, clearSteps: true, readSignals: { names: [...(this.#durable?.waits.readSignals ?? [])] } };
+    if (!this.#durable && !Number(this.task.stepCount)) return move;
+    throw new Error(
+      "move: the next stage would replay this task's durable steps, because the server is too old to delete them; upgrade all nodes",
+    );
+  }
+
+  /** Builds the completion after the handler has returned. Throws if the next tasks or the move are invalid. */
   async completion(definition: AnyDefinition, returned: unknown): Promise<wire.Complete> {
     this.hasReturned = true;
     if (returned && [returned].flat().some((each) => typeof (each as Submission | undefined)?.definition?.queue === "string")) {
@@ -326,6 +358,8 @@ export class Attempt implements CurrentAttempt {
         `${definition.name}: built a ${unused.definition.name} task, but did not submit it; pass it to \`next\``,
       );
     }
+    // A task whose handler has received `Canceled` ends, instead of reaching its next stage.
+    if (this.#move && !this.#durable?.cancellation.wasThrown) return { move: this.#completeMove(await this.#move) };
     const { hasRecovery } = this.#listener;
     // Only the server knows whether the task is a child, whose result may be as large as a step's value.
     const maxBytes = hasRecovery ? wire.MAX_VALUE_BYTES : MAX_RESULT_BYTES;

@@ -58,6 +58,10 @@ function timeLimitOf(timeLimit: Span | "off" = "off"): number | undefined {
   return ms;
 }
 
+function stateOf({ definition }: Registration): string {
+  return definition.options.state ?? "";
+}
+
 export class Handlers {
   readonly #byName = new Map<string, Registration>();
   readonly #around: Around | undefined;
@@ -93,9 +97,16 @@ export class Handlers {
     for (const warning of warningsOf(definition, batch !== undefined, others)) this.#warn(warning);
   }
 
-  /** The queues of all definitions. */
-  queues(): string[] {
-    return [...new Set([...this.#byName.values()].map(({ definition }) => definition.queue))];
+  /** The queues of the definitions that have this state, or else of all. */
+  queues(state?: string): string[] {
+    const all = [...this.#byName.values()];
+    const staged = all.filter((each) => stateOf(each) === state);
+    return [...new Set((staged.length > 0 ? staged : all).map(({ definition }) => definition.queue))];
+  }
+
+  /** The states of all definitions. The default state is empty. */
+  states(): string[] {
+    return [...new Set([...this.#byName.values()].map(stateOf))];
   }
 
   /** Includes `undefined` if there is a handler for single tasks. */
@@ -162,11 +173,23 @@ export class Handlers {
     }
   }
 
-  /** A task without a name, such as one from the command line, gets the only handler of its queue. */
-  lookUp({ metadata, queue }: wire.Task): Registration | undefined {
-    const name = metadata?.[wire.FUNCTION];
-    if (name !== undefined) return this.#byName.get(name);
-    const [first, second] = this.#ofQueue(queue);
+  /** A task keeps the name of its first stage's function, so the only handler of a stage gets tasks of any name. */
+  ofStage({ metadata, queue, stage = wire.DEFAULT_STATE }: wire.Task): Registration | undefined {
+    const named = this.#byName.get(metadata?.[wire.FUNCTION] ?? "");
+    return named && (stateOf(named) || wire.DEFAULT_STATE) === stage ? named : this.#only(queue, stage);
+  }
+
+  /** A task without a name, such as one from the command line, gets the only handler of its stage or queue. */
+  lookUp(task: wire.Task): Registration | undefined {
+    const name = task.metadata?.[wire.FUNCTION];
+    const staged = this.ofStage(task);
+    if (staged) return staged;
+    const found = name === undefined ? this.#only(task.queue, "") : this.#byName.get(name);
+    return found && !stateOf(found) ? found : undefined;
+  }
+
+  #only(queue: string, state: string): Registration | undefined {
+    const [first, second] = this.#ofQueue(queue).filter((each) => stateOf(each) === state);
     return second ? undefined : first;
   }
 
@@ -183,7 +206,12 @@ export class Handlers {
       name === undefined
         ? `the task does not specify a function; its metadata must contain ${wire.FUNCTION}=NAME`
         : `this worker has no handler for ${name}`;
-    throw new Error(`${what}; handlers for this queue: ${here.map(({ definition }) => definition.name).join(", ") || "none"}`);
+    const names = here.map(({ definition }) => definition.name).join(", ") || "none";
+    const { stage = wire.DEFAULT_STATE } = task;
+    if (stage === wire.DEFAULT_STATE && !this.#byName.has(name ?? ""))
+      throw new Error(`${what}; handlers for this queue: ${names}`);
+    const remedy = `to handle all of its tasks, give exactly one definition of this queue the option state: "${stage}"`;
+    throw new Error(`${what} in the stage ${stage}; ${remedy}; handlers for this queue: ${names}`);
   }
 }
 

@@ -80,7 +80,7 @@ export class Slots {
 
   add(delivery: Delivery): void {
     const { firstId, firstIndex, tasks, cells = this.#cells, countsFailures, isOrdered } = delivery;
-    const { hasRecovery, hasOrder, hasStrictCancel } = delivery;
+    const { hasRecovery, hasOrder, hasStrictCancel, hasStages } = delivery;
     this.#received += tasks.length;
     this.#cells = cells;
     for (const [offset, task] of tasks.entries()) {
@@ -92,7 +92,8 @@ export class Slots {
       const batch = this.#filling.get(rule) ?? this.#open(rule, isOrdered);
       this.#byTask.set(id, batch);
       this.#waiting++;
-      if (batch.tasks.push({ id, task, cells, index, hasRecovery, hasOrder, hasStrictCancel }) < (rule?.size ?? 1)) continue;
+      const held = { id, task, cells, index, hasRecovery, hasOrder, hasStrictCancel, hasStages };
+      if (batch.tasks.push(held) < (rule?.size ?? 1)) continue;
       this.#seal(batch);
       this.#due.add(batch);
     }

@@ -61,6 +61,8 @@ export interface WorkerOptions {
   maxAbandoned?: number;
   /** Default: the queues of the definitions that it handles. */
   queues?: readonly string[];
+  /** The state from which it claims, as one stage of a pipeline. Default: the state of the definitions that it handles. */
+  state?: string;
   /** Weights from 1 to 1,000, in proportion to which its queues are served. An omitted queue has the weight 1. */
   queueWeights?: Readonly<Record<string, number>>;
   /**
@@ -90,7 +92,7 @@ export interface WorkerOptions {
 }
 
 const OPTIONS =
-  "concurrency prefetch timeLimit maxAbandoned queues queueWeights lease grace name logs around onDead healthPort healthHost".split(
+  "concurrency prefetch timeLimit maxAbandoned queues state queueWeights lease grace name logs around onDead healthPort healthHost".split(
     " ",
   );
 
@@ -123,6 +125,7 @@ export class Worker {
   readonly #prefetch: number | "auto";
   readonly #logMode: string;
   readonly #queues: readonly string[] | undefined;
+  readonly #options: WorkerOptions;
   #thread: LinkThread | undefined;
 
   constructor(client: Client, options: WorkerOptions = {}) {
@@ -147,6 +150,7 @@ export class Worker {
     this.#setup = { name, queueWeights, concurrency, maxAbandoned, leaseS, graceMs, instance: crypto.randomUUID() };
     this.#healthAddress = healthAddressOf(options);
     if (options.healthHost && !this.#healthAddress) client.connection.warn("healthHost has no effect without healthPort");
+    this.#options = { ...options };
     this.#prefetch = prefetch;
     this.#logMode = logModeOf(options);
     this.#queues = options.queues && [options.queues].flat();
@@ -190,11 +194,15 @@ export class Worker {
     if (this.#thread) throw new TypeError("run: the worker is already running");
     if (this.handlers.queues().length === 0) throw new TypeError("run: the worker has no handlers; register one with `handle`");
     if (this.#queues?.length === 0) throw new TypeError("queues: at least one is required");
+    const [state, ...others] = this.#states();
+    if (others.length > 0)
+      throw new TypeError("state: a worker claims from one state, but its definitions have several; select one");
     if (signal?.aborted) return;
     const thread = new LinkThread(this.client, this.handlers, {
       ...this.#setup,
       settings: this.client.connection.settings,
-      queues: [...(this.#queues ?? this.handlers.queues())],
+      queues: [...(this.#queues ?? this.handlers.queues(state))],
+      state: state || undefined,
       prefetch: this.#prefetch === "auto" && this.handlers.batchRules().some(Boolean) ? 0 : this.#prefetch,
       handlesSignals: !signal,
       healthAddress: this.#healthAddress,
@@ -213,6 +221,18 @@ export class Worker {
       signal?.removeEventListener("abort", stop);
       this.#thread = undefined;
     }
+  }
+
+  #states(): string[] {
+    return this.#options.state === undefined ? this.handlers.states() : [this.#options.state];
+  }
+
+  /** @internal Returns a worker for each of its states. */
+  stages(): Worker[] {
+    const states = this.#states();
+    if (states.length < 2) return [this];
+    const options = { ...this.#options, healthPort: undefined, healthHost: undefined };
+    return states.map((state) => Object.assign(new Worker(this.client, { ...options, state }), { handlers: this.handlers }));
   }
 
   /**
