@@ -14,6 +14,9 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
+// A claim appends this to the stage.
+const workingSuffix = "-working"
+
 // OpenInPlace creates a client without a server, for tests and examples. Each submit runs its tasks and their next
 // tasks before it returns, with the same JSON round trip as with a server. register adds the handlers; if it is nil,
 // tasks are only recorded.
@@ -156,8 +159,9 @@ func (p *inPlace) record(added *recordedTask, request *wire.Submit) (isNew bool)
 	}
 	p.warnIfUnlikeServer(request)
 	now := wire.Nanoseconds(time.Now())
+	stage := cmp.Or(request.CurrentState, StateWaiting)
 	task := &wire.Task{
-		UUID: request.UUID, Queue: request.Queue, CurrentState: StateWaiting, SubmitTime: now, UpdateTime: now,
+		UUID: request.UUID, Queue: request.Queue, CurrentState: stage, Stage: stage, SubmitTime: now, UpdateTime: now,
 		Payload: request.Payload, Priority: request.Priority, NotBefore: request.NotBefore, Metadata: request.Metadata,
 		UniqueKey: request.UniqueKey, MaxAttempts: request.MaxAttempts, RetryBackoff: request.RetryBackoff,
 		KeepResult: request.KeepResult, Run: request.Run, Costs: request.Costs,
@@ -226,6 +230,7 @@ func (p *inPlace) list(filter wire.Filter) (listed []wire.TaskDetails) {
 	for _, known := range p.all {
 		task := known.Task
 		pairs := [][2]string{{filter.Queue, task.Queue}, {filter.CurrentState, task.CurrentState}, {filter.Run, task.Run}, {cmp.Or(filter.UUIDs...), task.UUID}, {filter.UniqueKey, task.UniqueKey}}
+		pairs = append(pairs, [2]string{filter.Stage, task.Stage})
 		for key, value := range filter.Metadata {
 			pairs = append(pairs, [2]string{value, task.Metadata[key]})
 		}
@@ -243,9 +248,9 @@ func (p *inPlace) list(filter wire.Filter) (listed []wire.TaskDetails) {
 
 func withStatus(found wire.TaskDetails) wire.TaskDetails {
 	switch task := cmp.Or(found.Task, &wire.Task{}); {
-	case task.CurrentState == StateWorking:
+	case task.CurrentState == task.Stage+workingSuffix:
 		found.Status = StatusRunning
-	case task.CurrentState != StateWaiting:
+	case task.CurrentState == "", task.CurrentState != task.Stage:
 		found.Status = task.CurrentState
 	case task.NotBefore.Time().After(time.Now()):
 		found.Status = StatusScheduled

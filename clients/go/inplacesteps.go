@@ -115,6 +115,8 @@ func (h inPlaceHost) Attempt(task *memory.Task) memory.Ending {
 	case task.IsCanceled():
 		h.Archive(task)
 		return memory.Ending{State: StateCanceled}
+	case ended.complete.Move != nil:
+		return h.move(task, ended.complete.Move)
 	default:
 		return h.complete(task, *ended.complete)
 	}
@@ -123,7 +125,7 @@ func (h inPlaceHost) Attempt(task *memory.Task) memory.Ending {
 func (h inPlaceHost) runHandler(known *handler, store *memory.Task) outcome {
 	all, _ := store.Load()
 	task := h.change(store.Request.UUID, func(found *wire.TaskDetails) {
-		found.Task.CurrentState, found.Task.Attempt, found.Task.StepCount = StateWorking, found.Task.Attempt+1, wire.Int(len(all.Steps))
+		found.Task.CurrentState, found.Task.Attempt, found.Task.StepCount = found.Task.Stage+workingSuffix, found.Task.Attempt+1, wire.Int(len(all.Steps))
 	})
 	job := newJob(h.worker, task, steps.New(store, task), func(progress wire.Progress) {
 		h.change(task.UUID, func(found *wire.TaskDetails) { found.Task.Progress = &progress })
@@ -136,6 +138,23 @@ func (h inPlaceHost) runHandler(known *handler, store *memory.Task) outcome {
 	job.journal.AwaitRunning(cleanUpFor)
 	h.change(task.UUID, func(found *wire.TaskDetails) { found.Task.Used = job.usedSoFar() })
 	return known.overrule(job, ended)
+}
+
+// move continues the task if a handler is defined for its next stage. Otherwise, the task rests there.
+func (h inPlaceHost) move(task *memory.Task, move *wire.Move) memory.Ending {
+	if move.NewState != h.find(move.UUID).Task.Stage {
+		task.ClearSteps(move.ReadSignals.Names)
+	}
+	moved := h.change(move.UUID, func(found *wire.TaskDetails) {
+		found.Task.CurrentState, found.Task.Stage, found.Task.Priority = move.NewState, move.NewState, move.Priority
+		if found.Task.NotBefore = 0; len(move.Payload) > 0 {
+			found.Task.Payload = move.Payload
+		}
+	})
+	if h.worker.handlerOfStage(moved) == nil {
+		return memory.Ending{State: move.NewState}
+	}
+	return memory.Ending{}
 }
 
 func (h inPlaceHost) complete(task *memory.Task, complete wire.Complete) memory.Ending {

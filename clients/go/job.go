@@ -56,6 +56,8 @@ type Job struct {
 	used          map[string]wire.Int
 	next          []*wire.Submit
 	nextErr       error
+	move          *wire.Move
+	moveErr       error
 	result        []byte
 	resultMissing string
 }
@@ -248,6 +250,11 @@ func (j *Job) outcome(err error) outcome {
 			j.journal.ReplayIfUnrecognized(describe(err))
 		}
 		return failed(j.task, err)
+	}
+	if move, err := j.requestedMove(); err != nil {
+		return failed(j.task, Dead(err))
+	} else if move != nil {
+		return outcome{complete: &wire.Complete{Move: move}}
 	}
 	complete, err := j.completion()
 	if err != nil {

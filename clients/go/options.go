@@ -95,6 +95,12 @@ func Queue(name string) Option {
 	})
 }
 
+// InState sets the state in which the task waits. The default is [StateWaiting]. A definition with a state is a stage of
+// a pipeline: its handler also receives the tasks that [Job.Move] moves there, whichever function they name.
+func InState(state string) Option {
+	return option(func(s *settings) { s.request.CurrentState = state })
+}
+
 // Priority sets the task's priority. Tasks with a higher priority are claimed first. The default is 0, or for a
 // child task its parent's priority.
 func Priority(priority int64) Option {

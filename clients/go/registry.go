@@ -67,21 +67,52 @@ func (w *Worker) warnAboutHandlers() {
 	}
 }
 
-// handlerOf finds the handler that a task names. A task without a name, such as one from the command line, gets the
-// only handler of its queue.
+// state is empty for the default state.
+func (h *handler) state() string {
+	return h.settings.request.CurrentState
+}
+
+func (w *Worker) handlersIn(state string) []*handler {
+	return slices.DeleteFunc(slices.Clone(w.handlers), func(known *handler) bool { return known.state() != state })
+}
+
+// handlerOfStage returns the handler that is defined for a task's stage, or nil. A task keeps the name of its first
+// stage's function, so the only handler of a stage gets tasks of any name.
+func (w *Worker) handlerOfStage(task *wire.Task) *handler {
+	stage := cmp.Or(task.Stage, StateWaiting)
+	if named := w.byName[task.Metadata[functionKey]]; named != nil && cmp.Or(named.state(), StateWaiting) == stage {
+		return named
+	}
+	staged := slices.DeleteFunc(w.handlersIn(stage), func(known *handler) bool {
+		return known.settings.request.Queue != task.Queue && len(w.handlers) > 1
+	})
+	if len(staged) != 1 {
+		return nil
+	}
+	return staged[0]
+}
+
+// handlerOf finds the handler of a task's stage, or else the one that the task names. A task without a name, such as
+// one from the command line, gets the only handler of its queue.
 func (w *Worker) handlerOf(task *wire.Task) (*handler, error) {
+	if found := w.handlerOfStage(task); found != nil {
+		return found, nil
+	}
 	name, isNamed := task.Metadata[functionKey]
-	if found := w.byName[name]; found != nil {
+	if found := w.byName[name]; found != nil && found.state() == "" {
 		return found, nil
 	}
 	var names []string
-	for _, known := range w.handlers {
+	for _, known := range w.handlersIn("") {
 		if known.settings.request.Queue == task.Queue || len(w.handlers) == 1 {
 			names = append(names, known.name)
 		}
 	}
 	if !isNamed && len(names) == 1 {
 		return w.byName[names[0]], nil
+	}
+	if stage := cmp.Or(task.Stage, StateWaiting); stage != StateWaiting || w.byName[name] != nil {
+		return nil, fmt.Errorf("this worker has no function %q for the stage %q; to handle all of its tasks, give exactly one definition of this queue InState(%[2]q)", name, stage)
 	}
 	slices.Sort(names)
 	if !isNamed {

@@ -42,6 +42,9 @@ type TaskInfo struct {
 	Queue    string
 	Function string
 	State    string
+	// Stage is the state in which the task waits for its workers, or from which it was claimed if it is running, dead or
+	// finished. With a server before 0.7.0, it is set only in a worker.
+	Stage string
 	// Status is set only in lookups and lists, unless the server is too old to report it.
 	Status string
 	// Payload holds the encoded arguments.
@@ -84,7 +87,7 @@ type Progress struct {
 
 func infoOf(task *wire.Task) TaskInfo {
 	info := TaskInfo{
-		UUID: task.UUID, Queue: task.Queue, Function: task.Metadata[functionKey], State: task.CurrentState,
+		UUID: task.UUID, Queue: task.Queue, Function: task.Metadata[functionKey], State: task.CurrentState, Stage: task.Stage,
 		Payload: task.Payload, Metadata: maps.Clone(task.Metadata), Priority: int64(task.Priority),
 		UniqueKey: task.UniqueKey, Run: task.Run, IsCanceling: task.IsCanceling,
 		Submitted: task.SubmitTime.Time(), Updated: task.UpdateTime.Time(),
@@ -180,6 +183,8 @@ type Filter struct {
 	Queue, Function, State, Run string
 	Labels                      map[string]string
 	UUID, UniqueKey             string
+	// Stage selects the tasks of a stage, whether they wait, run or have died there.
+	Stage string
 	// Statuses selects the tasks that have one of them. If it is empty but not nil, bulk changes affect no task.
 	Statuses []string
 	// Order and NewestFirst apply only to lists.
@@ -198,7 +203,7 @@ const (
 
 func (f Filter) message() wire.Filter {
 	wanted := wire.Filter{Queue: f.Queue, CurrentState: f.State, Run: f.Run, Metadata: map[string]string{}}
-	wanted.Statuses, wanted.UniqueKey = f.Statuses, f.UniqueKey
+	wanted.Statuses, wanted.UniqueKey, wanted.Stage = f.Statuses, f.UniqueKey, f.Stage
 	maps.Copy(wanted.Metadata, f.Labels)
 	if f.Function != "" {
 		wanted.Metadata[functionKey] = f.Function
@@ -323,7 +328,7 @@ func (c *Client) CancelAll(ctx context.Context, filter Filter) (int, error) {
 
 // changeAll needs no capability check: in JSON, an older node rejects the conditions that it doesn't know.
 func (c *Client) changeAll(ctx context.Context, method string, given Filter, wanted wire.Filter, request fields) (count int, err error) {
-	if cmp.Or(given.Queue, given.Function, given.State, given.Run, given.UUID, given.UniqueKey) == "" && len(given.Labels)+len(given.Statuses) == 0 {
+	if cmp.Or(given.Queue, given.Function, given.State, given.Stage, given.Run, given.UUID, given.UniqueKey) == "" && len(given.Labels)+len(given.Statuses) == 0 {
 		return 0, errorf(ErrInvalid, "the filter is empty; to select tasks in all queues, set its State or Statuses")
 	}
 	if given.Statuses != nil && len(given.Statuses) == 0 {

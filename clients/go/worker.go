@@ -35,6 +35,7 @@ type Worker struct {
 	lease, grace time.Duration
 	name         string
 	queues       []string
+	state        string
 	weights      map[string]int
 	around       []func(context.Context, func(context.Context) error) error
 	halted       context.Context
@@ -108,6 +109,12 @@ func Name(name string) WorkerOption {
 // worker gets the next task across all of them.
 func Queues(names ...string) WorkerOption {
 	return func(w *Worker) { w.queues = append(w.queues, names...) }
+}
+
+// FromState sets the state to claim from, which makes the worker one stage of a pipeline. The default is the [InState]
+// of the handlers' definitions, which must then all have the same.
+func FromState(state string) WorkerOption {
+	return func(w *Worker) { w.state = state }
 }
 
 // QueueWeights serves the worker's queues in proportion to their weights, from 1 to 1,000; the default is 1. Priorities
@@ -240,14 +247,24 @@ func (w *Worker) begin() (wire.Claim, error) {
 		err = fmt.Errorf("the MaxAbandoned must not be negative, got %d", w.maxAbandoned)
 	case w.lease <= 0:
 		err = fmt.Errorf("the Lease must be greater than zero, got %v", w.lease)
+	case w.state == "" && len(w.handlersIn(w.handlers[0].state())) < len(w.handlers):
+		err = errors.New("a worker claims from one state, but its definitions have several; select one with FromState")
+	case w.state == "":
+		w.state = w.handlers[0].state()
 	}
 	w.hasRun = true
+	handlers := w.handlersIn(w.state)
+	if len(handlers) == 0 {
+		handlers = w.handlers
+	}
 	queues := slices.Clone(w.queues)
 	if len(queues) == 0 {
-		for _, known := range w.handlers {
+		for _, known := range handlers {
 			queues = append(queues, known.settings.request.Queue)
 		}
 	}
 	slices.Sort(queues)
-	return wire.Claim{Queues: slices.Compact(queues), QueueWeights: w.weights, OverrideTimeout: wire.Seconds(w.lease), Worker: w.name}, err
+	return wire.Claim{
+		Queues: slices.Compact(queues), CurrentState: w.state, QueueWeights: w.weights, OverrideTimeout: wire.Seconds(w.lease), Worker: w.name,
+	}, err
 }

@@ -58,7 +58,11 @@ func newWorkerRun(ctx context.Context, worker *Worker, claim wire.Claim, logs *t
 }
 
 func (r *workerRun) run(ctx context.Context) (err error) {
-	r.client.log().Info("started: claiming tasks", "queues", strings.Join(r.link.Claim.Queues, ","),
+	log := r.client.log()
+	if r.state != "" {
+		log = log.With("state", r.state)
+	}
+	log.Info("started: claiming tasks", "queues", strings.Join(r.link.Claim.Queues, ","),
 		"addresses", strings.Join(r.client.config.Addresses, ","), "concurrency", r.concurrency)
 	ended := make(chan struct{})
 	go func() {

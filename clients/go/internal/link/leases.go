@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -86,6 +87,8 @@ func (l *Link) take(ctx context.Context, tasks []*wire.Task, unusedCredit int, a
 				earlier.lose()
 			}
 		}
+		// Servers before 0.7.0 report no stage, but the claim has swapped the two states.
+		task.Stage = cmp.Or(task.Stage, task.AutoTargetState)
 		h := &HeldTask{Task: task, link: l, arrivedAt: arrivedAt, isPrefetched: l.AutoPrefetch && at >= unusedCredit}
 		h.Context, h.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 		h.ended, h.revoked = make(chan struct{}), make(chan struct{})

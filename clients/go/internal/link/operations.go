@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -56,12 +57,20 @@ func (h *HeldTask) Send(operation wire.Operation) Response {
 
 // Complete is like Send. Finished work outlasts an outage of any length, unless the task has been claimed again.
 func (h *HeldTask) Complete(complete wire.Complete) Response {
-	send := func() Response {
-		if h.hasExpired.Load() {
-			// A timeout changes the task's state, but only a claim changes its attempt.
-			complete.CurrentState = ""
+	operation, target, key := wire.Operation(&complete), &complete.Target, new(string)
+	if move := complete.Move; move != nil {
+		operation, target, key = move, &move.Target, &move.Key
+		if move.Key = nodes.NewKey(); move.ClearSteps {
+			// Unlike other reports, it must be the same in each resend.
+			move.Handler = h.report(wire.HandlerEnded)
 		}
-		return h.Send(&complete)
+	}
+	send := func() Response {
+		if h.hasExpired.Load() && target.CurrentState != "" {
+			// A timeout changes the task's state, but only a claim changes its attempt. A changed request needs a new key.
+			target.CurrentState, *key = "", nodes.NewKey()
+		}
+		return h.Send(operation)
 	}
 	response := send()
 	return func(ctx context.Context) (wire.OperationResult, error) {
@@ -72,12 +81,25 @@ func (h *HeldTask) Complete(complete wire.Complete) Response {
 			result, err := response(waiting)
 			cancel()
 			isOutage := wire.CodeOf(err) == wire.Unavailable && !wire.IsFull(err) && wire.ReasonOf(err) != wire.Gateway
-			isStale := err != nil && h.hasExpired.Load() && complete.CurrentState != ""
+			isStale := err != nil && h.hasExpired.Load() && target.CurrentState != ""
 			if !isStale && (!isOutage || h.link.draining.Err() != nil) {
 				return result, err
 			}
 		}
 	}
+}
+
+// HasStages reports whether the server accepts all fields of a move.
+func (h *HeldTask) HasStages() bool {
+	return h.link.capabilities.Load().Has(wire.CanStages)
+}
+
+// keyOf returns the idempotency key of a move. The attempt alone keeps other operations from being applied twice.
+func keyOf(operation wire.Operation) string {
+	if move, ok := operation.(*wire.Move); ok {
+		return move.Key
+	}
+	return ""
 }
 
 // End sends a failure or a release of the task in its current form. With needsState, it returns the resulting state.
@@ -141,7 +163,11 @@ func (l *Link) send(operation wire.Operation) Response {
 	l.lastID++
 	id := l.lastID
 	field, _ := operation.Names()
-	waiting := &pendingOperation{fmt.Appendf(nil, `{"id":"%d","%s":%s}`, id, field, message), make(chan wire.OperationResult, 1)}
+	act := fmt.Appendf(nil, `{"id":"%d","%s":%s`, id, field, message)
+	if key := keyOf(operation); key != "" {
+		act = fmt.Appendf(act, `,"key":%q`, key)
+	}
+	waiting := &pendingOperation{append(act, '}'), make(chan wire.OperationResult, 1)}
 	l.pending[id], l.unsent = waiting, append(l.unsent, id)
 	return func(ctx context.Context) (wire.OperationResult, error) {
 		timer := time.NewTimer(max(retryFor, l.nodes.RetryFor))
@@ -171,7 +197,8 @@ func (l *Link) call(ctx context.Context, operation wire.Operation) (wire.Operati
 	}
 	_, method := operation.Names()
 	header := l.claimHeader(l.countAbandoned())
-	err := l.nodes.Do(ctx, nodes.Call{Method: method, Request: operation, Answer: &response, Key: nodes.NewKey(), RetryFor: retryFor, Header: header})
+	key := cmp.Or(keyOf(operation), nodes.NewKey())
+	err := l.nodes.Do(ctx, nodes.Call{Method: method, Request: operation, Answer: &response, Key: key, RetryFor: retryFor, Header: header})
 	if response.Step != nil {
 		response.Steps = []wire.Step{*response.Step}
 	} else if response.Task != nil {

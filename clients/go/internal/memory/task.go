@@ -85,6 +85,27 @@ func (t *Task) IsCanceled() bool {
 	return t.wasTold
 }
 
+// ClearSteps discards all values and waits, except for the unread signals.
+func (t *Task) ClearSteps(readSignals []string) {
+	defer t.lock()()
+	for name, step := range t.steps {
+		if step.Source != wire.FromSignal || slices.Contains(readSignals, name) {
+			t.bytes -= len(step.Value)
+			delete(t.steps, name)
+		} else {
+			step.Order, step.WasAwaited = wire.Optional, false
+			t.steps[name] = step
+		}
+	}
+	for _, wait := range t.opened {
+		if wait.child != nil {
+			wait.child.parent = nil
+		}
+	}
+	clear(t.waits)
+	t.opened, t.order, t.handlesCancel, t.isCompensating = nil, "", false, false
+}
+
 // Load implements steps.Store.
 func (t *Task) Load() (wire.Steps, error) {
 	defer t.lock()()

@@ -260,6 +260,13 @@ func (j *Journal) ReadSignals(hasNextTask bool) *wire.ReadSignals {
 	return &wire.ReadSignals{Names: slices.Sorted(maps.Keys(j.readSignals))}
 }
 
+// HasValues reports whether this attempt or an earlier one has saved a value.
+func (j *Journal) HasValues() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.task.StepCount > 0 || len(j.steps) > 0
+}
+
 // Raise records an error that the handler receives in place of a saved value, as it will in every replay.
 func (j *Journal) Raise(step wire.Step, err error) error {
 	j.mu.Lock()

@@ -36,6 +36,7 @@ type Task struct {
 	IsCanceling     bool              `json:"isCanceling"`
 	ReportsHandler  bool              `json:"reportsHandler"`
 	IsReserved      bool              `json:"isReserved"`
+	Stage           string            `json:"stage"`
 }
 
 // Target identifies the task in a request that changes it.
@@ -72,6 +73,7 @@ type Progress struct {
 // Submit is SubmitTaskRequest.
 type Submit struct {
 	Queue             string            `json:"queue"`
+	CurrentState      string            `json:"currentState,omitempty"`
 	Payload           []byte            `json:"payload,omitempty"`
 	Priority          Int               `json:"priority,omitempty"`
 	UUID              string            `json:"uuid,omitempty"`
@@ -161,6 +163,7 @@ type Filter struct {
 	UUIDs        []string          `json:"uuids,omitempty"`
 	Statuses     []string          `json:"statuses,omitempty"`
 	UniqueKey    string            `json:"uniqueKey,omitempty"`
+	Stage        string            `json:"stage,omitempty"`
 }
 
 // ListResponse is ListTasksResponse.
@@ -194,6 +197,7 @@ type Part struct {
 // Claim is GetNextTaskRequest.
 type Claim struct {
 	Queues          []string       `json:"queues"`
+	CurrentState    string         `json:"currentState,omitempty"`
 	OverrideTimeout Int            `json:"overrideTimeout"`
 	Worker          string         `json:"worker"`
 	QueueWeights    map[string]int `json:"queueWeights,omitempty"`
@@ -222,10 +226,30 @@ type Complete struct {
 	ReadSignals   *ReadSignals   `json:"readSignals,omitempty"`
 	Used          map[string]Int `json:"used,omitempty"`
 	Handler       *HandlerReport `json:"handler,omitempty"`
+	// If set, it is sent instead of the completion.
+	Move *Move `json:"-"`
 }
 
 // Names implements Operation.
 func (*Complete) Names() (field, method string) { return "complete", "CompleteTask" }
+
+// Move is an UpdateTaskRequest that moves a task to its next stage.
+type Move struct {
+	Target
+	NewState string `json:"newState"`
+	Payload  []byte `json:"payload,omitempty"`
+	Priority Int    `json:"priority"`
+	// These four require CanStages.
+	ClearSteps  bool           `json:"clearSteps,omitempty"`
+	ReadSignals *ReadSignals   `json:"readSignals,omitempty"`
+	Used        map[string]Int `json:"used,omitempty"`
+	Handler     *HandlerReport `json:"handler,omitempty"`
+	// The idempotency key, which each resend repeats.
+	Key string `json:"-"`
+}
+
+// Names implements Operation.
+func (*Move) Names() (field, method string) { return "update", "UpdateTask" }
 
 // Fail is FailTaskRequest.
 type Fail struct {
@@ -298,6 +322,7 @@ const (
 	CanRelease       = "release"
 	CanRetryFallback = "retry_fallback"
 	CanQueueWeights  = "queue_weights"
+	CanStages        = "stages"
 	OrderedQueues    = "ordered_queues"
 )
 

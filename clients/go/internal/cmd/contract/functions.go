@@ -70,6 +70,9 @@ type step struct {
 	Text   string          `json:"text,omitempty"`
 	Cause  string          `json:"cause,omitempty"`
 
+	State    string `json:"state,omitempty"`
+	Priority *int64 `json:"priority,omitempty"`
+
 	Name     string   `json:"name,omitempty"`
 	Timeout  seconds  `json:"timeout_s,omitempty"`
 	After    seconds  `json:"after_s,omitempty"`
@@ -104,7 +107,7 @@ func act(ctx context.Context, wanted steps) (result any, err error) {
 		switch step.Do {
 		case "return_long":
 			result = strings.Repeat("x", step.Bytes)
-		case "work", "block", "spin", "wait", "stay", "child", "report", "log", "submit", "next", "use", "fail", "fail_first", "refuse":
+		case "work", "block", "spin", "wait", "stay", "child", "report", "log", "submit", "next", "move", "use", "fail", "fail_first", "refuse":
 			err = step.run(ctx)
 		default:
 			result, err = step.runDurable(ctx)
@@ -151,11 +154,20 @@ func (s step) run(ctx context.Context) (err error) {
 	case "submit":
 		_, err = actTask.Submit(ctx, job.Client(), steps{[]step{}}, corndogs.Queue(s.Queue), corndogs.Unique(s.UniqueKey))
 	case "next":
-		options := []corndogs.Option{corndogs.Queue(s.Queue)}
+		options := []corndogs.Option{corndogs.Queue(s.Queue), corndogs.InState(s.State)}
 		for number := range s.Times {
 			options = append(options, corndogs.Label(fmt.Sprint("key", number), "value"))
 		}
 		job.Next(actTask.With(steps{[]step{}}, options...))
+	case "move":
+		var options []corndogs.MoveOption
+		if s.Steps != nil {
+			options = append(options, corndogs.MoveArgs(steps{s.Steps}))
+		}
+		if s.Priority != nil {
+			options = append(options, corndogs.MovePriority(*s.Priority))
+		}
+		job.Move(s.State, options...)
 	case "use":
 		job.Used("tokens", s.Tokens)
 	case "fail":
@@ -253,6 +265,8 @@ func bulk(ctx context.Context, items []*corndogs.Item[item, int64]) error {
 			}
 		case "error":
 			item.Err = fmt.Errorf("bad item %d", item.Args.N)
+		case "move":
+			item.Job.Move("paid")
 		case "retry":
 			item.Err = corndogs.RetryAfter(100*time.Second, nil)
 		case "raise":

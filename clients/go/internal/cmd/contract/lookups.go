@@ -12,7 +12,7 @@ var lookups = []string{"get", "list", "cancel_all", "requeue", "run_now", "rerun
 
 func lookUp(ctx context.Context, client *corndogs.Client, asked request) (any, error) {
 	filter := corndogs.Filter{
-		Queue: asked.Queue, Statuses: asked.Statuses, State: asked.State, UniqueKey: asked.UniqueKey,
+		Queue: asked.Queue, Statuses: asked.Statuses, State: asked.State, Stage: asked.Stage, UniqueKey: asked.UniqueKey,
 		Order: asked.Order, NewestFirst: asked.NewestFirst,
 	}
 	switch asked.Do {
@@ -52,5 +52,5 @@ func summary(task corndogs.TaskInfo, err error) (object, error) {
 	if errors.Is(err, corndogs.ErrNotFound) {
 		return nil, nil
 	}
-	return object{"uuid": task.UUID, "status": task.Status, "arguments": json.RawMessage(task.Payload)}, err
+	return object{"uuid": task.UUID, "status": task.Status, "stage": task.Stage, "arguments": json.RawMessage(task.Payload)}, err
 }

@@ -49,6 +49,7 @@ type request struct {
 	Value       int64
 	Statuses    []string
 	State       string
+	Stage       string
 	Order       corndogs.Order
 	NewestFirst bool `json:"newest_first"`
 
@@ -219,6 +220,7 @@ func runInPlace(ctx context.Context, asked request) (object, error) {
 	}
 	client := corndogs.OpenInPlace(func(worker *corndogs.Worker) {
 		actTask.Handle(worker, act)
+		corndogs.NewFunc[steps, any]("staged", corndogs.InState("paid")).Handle(worker, act)
 		for name, rule := range cancelRules {
 			corndogs.NewFunc[steps, any](name, rule).Handle(worker, act)
 		}
@@ -237,7 +239,7 @@ func runInPlace(ctx context.Context, asked request) (object, error) {
 	task, err := corndogs.NewFunc[steps, any](asked.Function).Submit(ctx, client, steps{asked.Steps}, options...)
 	if err != nil {
 		return object{"state": "dead", "error": err.Error()}, nil
-	} else if task.State == corndogs.StateCanceled {
+	} else if task.State != corndogs.StateCompleted {
 		return object{"state": task.State}, nil
 	}
 	result, err := task.Result(ctx)
@@ -285,7 +287,7 @@ func submit[A, R any](client *corndogs.Client, task *corndogs.Func[A, R], asked 
 }
 
 func (r request) options() []corndogs.Option {
-	options := []corndogs.Option{corndogs.Queue(r.Queue), corndogs.UUID(r.UUID), corndogs.Priority(r.Priority)}
+	options := []corndogs.Option{corndogs.Queue(r.Queue), corndogs.InState(r.State), corndogs.UUID(r.UUID), corndogs.Priority(r.Priority)}
 	if r.ExpiresIn > 0 {
 		options = append(options, corndogs.ExpiresIn(r.ExpiresIn.span()))
 	}
@@ -307,7 +309,7 @@ func (r request) options() []corndogs.Option {
 }
 
 func work(client *corndogs.Client, asked request) {
-	worker := corndogs.NewWorker(client, corndogs.Queues(asked.Queue), corndogs.Concurrency(asked.Concurrency),
+	worker := corndogs.NewWorker(client, corndogs.Queues(asked.Queue), corndogs.FromState(asked.State), corndogs.Concurrency(asked.Concurrency),
 		corndogs.Queues(slices.Collect(maps.Keys(asked.Weights))...), corndogs.QueueWeights(asked.Weights),
 		corndogs.Lease(asked.Lease.span()), corndogs.Grace(asked.Grace.span()), corndogs.DefaultTimeLimit(asked.DefaultTimeLimit.span()))
 	if tasks, ok := asked.Prefetch.(float64); ok {
@@ -324,6 +326,10 @@ func work(client *corndogs.Client, asked request) {
 	if asked.BatchSize > 0 {
 		asked.Functions = []string{"bulk"}
 		bulkTask.HandleBatch(worker, corndogs.Batch{Size: asked.BatchSize, Linger: asked.Linger.span()}, bulk)
+	}
+	if asked.Stage != "" {
+		asked.Functions = []string{"staged"}
+		corndogs.NewFunc[steps, any]("staged", corndogs.Queue(asked.Queue), corndogs.InState(asked.Stage)).Handle(worker, act)
 	}
 	limit, attempts := corndogs.TimeLimit(asked.TimeLimit.span()), corndogs.MaxAttempts(asked.MaxAttempts)
 	for name, rule := range cancelRules {
