@@ -6,7 +6,7 @@ from collections.abc import Callable
 from sidekiq import HAS_RUBY
 
 FEATURES = {"hooks", "library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
-FEATURES |= {"last_progress", "task_logs"}
+FEATURES |= {"last_progress", "moves", "task_logs"}
 CAPABILITIES = {
     "reasons",
     "release",
@@ -21,6 +21,7 @@ CAPABILITIES = {
     "canceled_keys",
     "queue_time_limit",
     "task_log_calls",
+    "stages",
 }
 """What a row may need of the server. Servers before 0.3.0 announce none of them."""
 
@@ -30,8 +31,8 @@ MISSING_CAPABILITIES = CAPABILITIES if IS_RELEASED_SERVER else set(os.environ.ge
 _WORKER_FEATURES = {
     "go": FEATURES,
     "typescript": FEATURES,
-    "rust": FEATURES - {"hooks"},
-    "cli": FEATURES - {"hooks", "library", "last_progress", "task_logs"},
+    "rust": FEATURES - {"hooks", "moves"},
+    "cli": FEATURES - {"hooks", "library", "last_progress", "moves", "task_logs"},
     "sidekiq": {"lifecycle", "polling", "task_logs", "weights"},
     "external": set(os.environ.get("CORNDOGS_TEST_FEATURES", "stream").split()),
 }

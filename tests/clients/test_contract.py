@@ -11,6 +11,7 @@ import rows_handlers
 import rows_hooks
 import rows_limits
 import rows_lookups
+import rows_moves
 import rows_options
 import rows_policy
 import rows_prefetch
@@ -47,6 +48,7 @@ MODULES = [
     rows_hooks,
     rows_time_limits,
     rows_task_logs,
+    rows_moves,
 ]
 ROWS = [row for module in MODULES for name, row in vars(module).items() if name.startswith("row_")]
 # The quick tier has neither Go nor Node.js.
@@ -113,6 +115,7 @@ POLLING_ROWS = [
     rows_handlers.row_94_a_task_whose_delivery_outlasts_its_lease_does_not_start,
     rows_cancellation.row_95_the_released_rule_warns_when_it_postpones_a_cancellation,
     rows_task_logs.row_103_a_failure_carries_the_last_progress,
+    rows_moves.row_109_a_move_whose_response_is_lost_is_applied_once,
 ]
 
 

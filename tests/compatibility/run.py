@@ -113,6 +113,7 @@ def old_server(release: Release, results: Results) -> None:
     variables = {"CORNDOGS_TEST_SERVER": "" if "string capabilities" in protocol else "released"}
     messages = {"handler_reports": "HandlerReport", "step_order": "StepPoll", "abandoned_handlers": "AbandonedHandlers"}
     messages["task_log_calls"] = "WriteTaskLogs"
+    messages["stages"] = "clear_steps"
     messages["strict_cancel"] = messages["abandoned_handlers"]
     lacks = [name for name in messages if messages[name] not in protocol]
     gates = "".join(path.read_text(encoding="utf-8") for path in release.tree.root.glob("crates/*/src/version.rs"))

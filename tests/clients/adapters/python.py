@@ -22,6 +22,7 @@ from corndogs_client import (
     App,
     Client,
     InvalidArgument,
+    Move,
     ResourceExhausted,
     ResultMissing,
     Retry,
@@ -45,7 +46,7 @@ KINDS = {
     ResultMissing: "missing",
     TypeError: "arguments",
 }
-FLAGS = {"prefetch": "--prefetch", "max_abandoned": "--max-abandoned", "default_time_limit_s": "--time-limit"}
+FLAGS = {"prefetch": "--prefetch", "max_abandoned": "--max-abandoned", "default_time_limit_s": "--time-limit", "state": "--state"}
 
 lock = threading.Lock()
 go = threading.Event()
@@ -226,7 +227,11 @@ async def submit_more(step: dict[str, Any]) -> None:
 
 async def follow(step: dict[str, Any]) -> Any:
     metadata = {f"key{number}": "value" for number in range(step.get("times", 0))}
-    return act.using(queue=step["queue"], metadata=metadata).task([])
+    return act.using(queue=step["queue"], state=step.get("state", ""), metadata=metadata).task([])
+
+
+async def move(step: dict[str, Any]) -> Move:
+    return Move(step["state"], {"steps": step["steps"]} if "steps" in step else None, step.get("priority"))
 
 
 async def fail(step: dict[str, Any]) -> None:
@@ -264,11 +269,11 @@ class Item:
     mode: str
 
 
-async def bulk(items: list[Item]) -> list[int | Exception]:
+async def bulk(items: list[Item]) -> list[int | Move | Exception]:
     say(event="batch", items=[item.n for item in items])
     if items[0].mode == "work":
         await work({"s": items[0].n / 1000, "mode": "stubborn"}, current_batch())
-    results: list[int | Exception] = []
+    results: list[int | Move | Exception] = []
     for item, job in zip(items, current_batch(), strict=True):
         job.used(tokens=item.n)
         if item.mode == "raise":
@@ -276,7 +281,7 @@ async def bulk(items: list[Item]) -> list[int | Exception]:
         if item.mode == "wait":
             await wait({})
         failures = {"error": ValueError(f"bad item {item.n}"), "retry": Retry(timedelta(seconds=100))}
-        results.append(failures.get(item.mode, 2 * item.n))
+        results.append(Move("paid") if item.mode == "move" else failures.get(item.mode, 2 * item.n))
     return results
 
 
@@ -291,6 +296,7 @@ STEPS = {
     "log": log,
     "submit": submit_more,
     "next": follow,
+    "move": move,
     "fail": fail,
     "fail_first": fail_first,
     "use": use,
@@ -309,7 +315,7 @@ def filter_of(statuses: list[str] | None = None, **others: Any) -> TaskFilter:
 def summary(task: Task | None) -> dict[str, Any] | None:
     if task is None:
         return None
-    return {"uuid": task.uuid, "status": task.status, "arguments": json.loads(task.payload or "null")}
+    return {"uuid": task.uuid, "status": task.status, "stage": task.stage, "arguments": json.loads(task.payload or "null")}
 
 
 class Calls(StepCalls):
@@ -376,6 +382,7 @@ class Calls(StepCalls):
     async def in_place(self, function: str, **options: Any) -> dict[str, Any]:
         # Its children may need either.
         declare_cancelable(["cancelable", "strict"])
+        app.task(name="staged", state="paid")(act.function)
         return await self.run_in_place(app, function, **options)
 
     async def serve(self, number: int, do: str, arguments: dict[str, Any]) -> None:
@@ -428,6 +435,9 @@ def main() -> None:
     if "batch_size" in wanted:
         app.functions.clear()
         app.batch(size=wanted["batch_size"], linger=timedelta(seconds=wanted["linger_s"]))(bulk)
+    if "stage" in wanted:
+        app.functions.clear()
+        app.task(name="staged", queue=wanted["queue"], state=wanted["stage"])(act.function)
     for name in wanted.get("hooks", ()):
         setattr(app, name, {"around": around, "on_dead": on_dead}[name])
     sys.modules["contract"] = sys.modules["__main__"]

@@ -257,6 +257,8 @@ class StepCalls:
         with app.in_place(inputs=list(map(virtual_input, inputs)), replay=replay):
             try:
                 task = await app.functions[function].using(max_attempts=1).asubmit(steps)
+                if task.current_state != "completed":
+                    return {"state": task.current_state}
                 return {"state": "completed", "result": await app.aresult(task)}
             except corndogs.TaskFailed as error:
                 return {"state": error.state}
