@@ -112,7 +112,7 @@ func (h inPlaceHost) Attempt(task *memory.Task) memory.Ending {
 			h.worker.onDead(h.ctx, infoOf(dead), err)
 		}
 		return memory.Ending{State: StateDead, Err: fmt.Errorf("%s: %w", known.name, err)}
-	case task.IsCanceled():
+	case task.IsCanceled(), ended.complete.Move != nil && task.IsCanceling():
 		h.Archive(task)
 		return memory.Ending{State: StateCanceled}
 	case ended.complete.Move != nil:

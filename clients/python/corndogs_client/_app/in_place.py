@@ -166,7 +166,7 @@ class InPlace:
         if journal.interruption is not None:
             if journal.interruption.__cause__ is not None:
                 raise journal.interruption.__cause__
-        elif store.was_told:
+        elif store.was_told or (store.is_canceling and isinstance(result, Move)):
             store.end("canceled")
         elif isinstance(result, Move):
             self._move(timeline, entry, result, journal)

@@ -156,7 +156,7 @@ export class InlineRunner implements TaskHost {
       await this.#worker.handlers.notifyDead(task, this.#worker.client.connection.log);
       throw error;
     }
-    if (current.wasToldOfCancel) current.cancel(true);
+    if (current.wasToldOfCancel || (completion?.move && task.isCanceling)) current.cancel(true);
     if (!completion || !current.isLive) return [];
     if (completion.move) {
       current.next = this.#move(current, completion.move);
