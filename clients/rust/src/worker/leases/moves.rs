@@ -27,11 +27,9 @@ impl HeldTask {
             request.read_signals = journal.read_signals(true).filter(|_| request.clear_steps);
         }
 
-        // The claim has swapped the two states.
-        let is_same_stage = request.new_state == self.task.auto_target_state;
         let is_dead = request.new_state == "dead";
         let warning = match clears_steps {
-            _ if is_same_stage || is_dead || !journal.has_values() => None,
+            _ if is_dead || !journal.has_values() => None,
             None => Some(UNDECIDED_STEPS),
             Some(true) if !has_stages => Some(UNCLEARED_STEPS),
             Some(_) => None,
