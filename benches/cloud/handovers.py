@@ -13,8 +13,10 @@ import uuid
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from corndogs_client import Client, Job, Submit, Worker
+from corndogs_client import Client, Job, Move, Submit, Worker
 from latency import COMMIT, SAMPLES, cluster, median_time
+
+STAGES = ("submitted", "second")
 
 
 class Trial:
@@ -24,7 +26,10 @@ class Trial:
         self.producer, self.worker, self.queue = producer, worker, queue
         self.points: asyncio.Queue[float] = asyncio.Queue()
 
-    async def handle(self, job: Job[str | int]) -> Submit | None:
+    async def handle(self, job: Job[str | int]) -> Move | Submit | None:
+        if job.payload == "move":
+            self.points.put_nowait(time.monotonic())
+            return Move(STAGES[job.task.attempt % 2]) if job.task.attempt < SAMPLES else None
         if job.payload == "signal":
             await job.await_("go")
         for number in range(SAMPLES - 1 if job.payload == "steps" else 0):
@@ -34,8 +39,8 @@ class Trial:
         return Submit(self.queue, job.payload - 1) if isinstance(job.payload, int) and job.payload > 1 else None
 
     @contextlib.asynccontextmanager
-    async def working(self, slots: int) -> AsyncIterator[None]:
-        worker = Worker(self.worker, self.queue, self.handle, concurrency=slots)
+    async def working(self, slots: int, state: str = "") -> AsyncIterator[None]:
+        worker = Worker(self.worker, self.queue, self.handle, concurrency=slots, state=state)
         run = asyncio.create_task(worker.run())
         yield
         worker.stop()
@@ -56,6 +61,10 @@ class Trial:
     async def chain(self) -> float:
         return await self.intervals(SAMPLES)
 
+    async def moves(self) -> float:
+        async with self.working(8, STAGES[1]):
+            return await self.intervals("move")
+
     async def steps(self) -> float:
         return await self.intervals("steps")
 
@@ -72,6 +81,8 @@ ROWS = [
     ("Task to task at a concurrency limit of 1", Trial.backlog, 8, "--concurrency 1"),
     ("Chain of next tasks", Trial.chain, 8, ""),
     ("The same without a free slot", Trial.chain, 1, ""),
+    ("Move to the next stage", Trial.moves, 8, ""),
+    ("The same at a concurrency limit of 1", Trial.moves, 8, "--concurrency 1"),
     ("Saved step", Trial.steps, 1, ""),
     ("Signal", Trial.signal, 8, ""),
 ]
