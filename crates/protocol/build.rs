@@ -81,6 +81,7 @@ const HIDDEN_FIELDS: &[&str] = &[
     "FailTaskRequest.payload",
     "GetQueueResponse.max_payload",
     "ListTasksResponse.progress",
+    "UpdateTaskResponse.warnings",
     "SubmitTaskResponse.warnings",
     "SubmitTasksResponse.warnings",
     "SendMessageResponse.warnings",

@@ -147,7 +147,7 @@ pub enum Outcome {
     /// Moves the task to another state, for the next stage of a pipeline. Like a completion, this ends the attempt as a
     /// success. Saved steps stay unless the update [clears](Update::clear_steps) them.
     ///
-    /// A move to the task's own working state is rejected, and makes the task dead.
+    /// A move to the task's own working state only saves the update: the task is delivered again when its lease expires.
     Move(Update),
     /// Returns the task to the state that it was claimed from. It can be claimed again after the given delay, or else
     /// after its own backoff, or else after [`super::Worker::retry_delay`]. If it has no attempts left, it moves to the

@@ -150,16 +150,22 @@ async fn gate(node: SocketAddr) -> (SocketAddr, watch::Sender<bool>) {
 }
 
 #[tokio::test]
-async fn move_to_the_working_state_makes_the_task_dead() {
+async fn move_to_the_working_state_saves_the_payload_and_keeps_the_lease() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();
     let uuid = submit(&client).await;
-    let handler = async |job: Job| Ok::<_, Error>(Outcome::Move(Update::to(&job.task().state)));
-    let is_dead = async { drop(reaches(&client, uuid, "dead").await) };
-    let summary = worker(&client).run_until(is_dead, handler).await.unwrap();
-    assert_eq!((summary.moved, summary.dead), (0, 1));
-    let dead = reaches(&client, uuid, "dead").await;
-    assert!(dead.last_error.contains("working state"), "{dead:?}");
+    let has_run = Arc::new(Notify::new());
+    let notify = has_run.clone();
+    let handler = move |job: Job| {
+        notify.notify_one();
+        let update = Update::to(&job.task().state).bytes("saved");
+        async move { Ok::<_, Error>(Outcome::Move(update)) }
+    };
+    let summary = worker(&client).run_until(has_run.notified(), handler);
+    assert_eq!(summary.await.unwrap().moved, 1);
+    let task = client.get(uuid).await.unwrap().unwrap();
+    assert_eq!((&*task.payload, task.attempt), (&b"saved"[..], 1));
+    assert_eq!(task.state, format!("{}-working", task.stage));
 }
 
 /// Starts a worker whose handler notifies `begun`, and moves its task once `finish` is notified.

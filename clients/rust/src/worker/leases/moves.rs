@@ -7,6 +7,7 @@ use crate::{Error, Update};
 
 const UNDECIDED_STEPS: &str = "a task moves with its saved steps, so the next stage replays steps of the same name; \
     choose Update::clear_steps() or Update::keep_steps()";
+const CHECKPOINT: &str = "a handler has moved its task to its own working state, so the task keeps its lease until that expires";
 const UNCLEARED_STEPS: &str = "ignoring Update::clear_steps(): it requires cluster version 10";
 
 impl HeldTask {
@@ -14,10 +15,12 @@ impl HeldTask {
         let (clears_steps, journal) = (update.clears_steps, &self.job.journal);
         let mut request = update.into_request(&self.task);
         if request.new_state == self.task.state {
-            return Err(Error::Invalid(format!(
-                "{:?} is the task's working state, so the task would keep its lease instead of moving",
-                request.new_state
-            )));
+            // Released programs can rely on this checkpoint, after which the lease expires.
+            self.session.client.nodes.warn_once(&[CHECKPOINT.into()]);
+            request.clear_steps = false;
+            let (act, end) = (Act::Update(request), self.interrupted());
+            self.session.send_until(&self.task, act, end).await?;
+            return Ok(TaskEnd::Moved);
         }
 
         let has_stages = self.session.has("stages");

@@ -90,8 +90,10 @@ impl ReportFile {
             _ => parse_fields(&bytes),
         };
         let may_have_route = || {
-            let is_next = |word: &[u8]| word.eq_ignore_ascii_case(b"next");
-            is_stage || bytes.windows(4).any(is_next)
+            // Earlier versions ignore any other invalid report.
+            let mut text = String::from_utf8_lossy(&bytes).to_lowercase();
+            text.retain(|letter| letter != '_' && letter != '-');
+            is_stage || text.contains("nextstate") || text.contains("nexttask")
         };
         Report {
             route: match &fields {
