@@ -30,6 +30,8 @@ _CHANNEL_OPTIONS: list[tuple[str, Any]] = [
     ("grpc.keepalive_timeout_ms", _fork.SILENCE_MS),
     ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.ping_timeout_ms", _fork.SILENCE_MS),
+    # Otherwise, the pings stop during a long poll.
+    ("grpc.http2.max_pings_without_data", 0),
     # Proxies in environment variables are meant for web traffic.
     ("grpc.enable_http_proxy", 0),
 ]
