@@ -33,6 +33,14 @@ impl Fixture {
     }
 
     pub(super) async fn check_pipelines(&mut self) {
+        let running = ["to-fail", "checkpoints", "inspected"];
+        for queue in
+            running
+                .into_iter()
+                .chain(["paid", "backoff", "exhausted", "rejected", "rounds"])
+        {
+            assert_eq!(self.task(queue).await.stage, "paid", "{queue}");
+        }
         self.assert_running_tasks_continue().await;
         assert_eq!(self.claim_from("backoff", "paid").await, None);
         self.requeue("backoff", json!({"statuses": ["retrying"]}))
