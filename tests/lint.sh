@@ -59,7 +59,7 @@ planted_patches() {
 }
 
 shell_scripts() {
-    "$venv/bin/shellcheck" --external-sources --exclude SC2329 .ci/run {.ci,packaging,cluster,statefulset,tests,examples,examples/orders-java,clients/python,clients/ruby,tools/dashboard}/*.sh
+    "$venv/bin/shellcheck" --external-sources --exclude SC2329 .ci/run {.ci,packaging,cluster,statefulset,tests,examples,examples/orders-java,clients/python,clients/ruby,tools/dashboard,tests/python/languages/mixed_pipeline}/*.sh
 }
 
 dependency_features() {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the package into dist/, and the contract's adapter and the tests into build/.
+# Builds the package into dist/, and the tests and their programs into build/.
 set -euo pipefail
 cd "$(dirname "$0")"
 
