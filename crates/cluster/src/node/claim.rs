@@ -75,7 +75,7 @@ pub fn claim_of(kind: &Kind) -> Option<&durable::Claim> {
     }
 }
 
-/// As [`claim_of`], to change the claim.
+/// The claim in a command that claims one task or several, for changing it.
 pub fn claim_in(kind: &mut Kind) -> Option<&mut durable::Claim> {
     match kind {
         Kind::Claim(claim) => Some(claim),

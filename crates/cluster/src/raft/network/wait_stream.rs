@@ -36,7 +36,8 @@ impl WaitNotices {
 pub struct WakeSender(mpsc::UnboundedSender<Result<peer::WaitWake, Status>>);
 
 impl WakeSender {
-    /// Wakes a claim. The channel is unbounded, but holds at most two messages for each waiting claim.
+    /// Wakes a claim. The channel is unbounded, but holds at most two messages for each waiting claim. Changes of awaited
+    /// states accumulate only for an unresponsive follower, until the connection's keepalive closes it.
     pub fn wake(&self, wake: peer::WaitWake) {
         // If the stream is closed, the follower registers its claims again itself.
         let _ = self.0.send(Ok(wake));

@@ -123,6 +123,7 @@ pub(crate) fn reported_by(view: &impl View, kind: Option<&Kind>) -> Option<Chang
         Kind::Fail(fail) => &fail.target,
         Kind::Release(release) => &release.target,
         Kind::Suspend(suspend) => &suspend.target,
+        Kind::Update(update) if view.has(version::STAGES) => &update.target,
         _ => return None,
     };
     reported_in(view, target.as_ref(), 0)

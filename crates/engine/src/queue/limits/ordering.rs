@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::store::rows::{Name, Task, TaskCondition, TransitionKind, group_key};
+use crate::queue::rules::stage;
+use crate::store::rows::{Task, TaskCondition, group_key};
 use crate::store::{Change, StoreError, View, ViewMut};
 use crate::version;
 
@@ -28,21 +29,12 @@ pub(crate) fn move_after(view: &impl View, change: &Change) -> Option<LaneMove> 
     }
 
     let held = before.is_in_flight() || before.waits_for_retry() || before.is_in_holder_lane();
-    let holds = held && !after.is_dead() && *waited_in(view, before) == after.current_state;
+    let holds = held && !after.is_dead() && *stage::waited_in(view, before) == after.current_state;
     let lane_move = LaneMove {
         uuid: after.uuid,
         enters: holds,
     };
     lane_move.applies_to(after).then_some(lane_move)
-}
-
-/// Versions before 10 forget that state once checkpoints have pushed the claim out of the history.
-fn waited_in<'a>(view: &impl View, task: &'a Task) -> &'a Name {
-    let mut transitions = task.history.newest_first();
-    match view.has(version::STAGES) || transitions.any(|one| one.kind == TransitionKind::Claimed) {
-        true => task.last_wait().1,
-        false => &task.current_state,
-    }
 }
 
 impl LaneMove {

@@ -32,12 +32,34 @@ pub fn must_yield(
         .filter(|state| ***state != *task.current_state)
     {
         let first = view.first_ready(&task.queue, state)?;
-        if let Some(first) = first.filter(|first| first.claim_order() < task.claim_order()) {
+        if let Some(first) = first.filter(|first| first.claim_order() < task.claim_order())
+            && !awaits_other_limit(view, now, task, &first)?
+        {
             // Counting only those that come earlier would take a scan.
             earlier += view.claimable(&task.queue, state);
             if shared_capacity(view, now, task, &first)? <= earlier {
                 return Ok(true);
             }
+        }
+    }
+    Ok(false)
+}
+
+/// Whether the rival waits for a limit that this task doesn't use, such as a spent quota, so that yielding gains nothing.
+fn awaits_other_limit(
+    view: &(impl View + ?Sized),
+    now: Now,
+    task: &Task,
+    rival: &Task,
+) -> Result<bool, StoreError> {
+    let now_ns = now.at_least(view.header().now).steady_ns;
+    for limit in view.controls().limits().for_queue(&task.queue) {
+        if limit.depth() == 0
+            && limit.is_enforced()
+            && limit.cost_of(task.costs()) == 0
+            && !limit_capacity::of_limit(view, limit, "", rival.costs(), now_ns)?.is_available()
+        {
+            return Ok(true);
         }
     }
     Ok(false)

@@ -3,7 +3,7 @@
 use super::release::with_error;
 use crate::now::Now;
 use crate::store::View;
-use crate::store::rows::{DEFAULT_STATES, Name, Task};
+use crate::store::rows::{DEFAULT_STATES, Name, Task, TransitionKind};
 use crate::version;
 
 /// Stores the states of a claim. A claim from `dead` keeps the stage in which the task died.
@@ -72,4 +72,13 @@ pub(crate) fn apply_to_update(view: &impl View, now: Now, before: &Task, mut aft
         (extras.declined, extras.backoff_end_ns) = (None, 0);
     });
     with_error(after, "")
+}
+
+/// The state of a task's last wait. Versions before 10 forget it once checkpoints have pushed the claim out of the history.
+pub(crate) fn waited_in<'a>(view: &impl View, task: &'a Task) -> &'a Name {
+    let mut transitions = task.history.newest_first();
+    match view.has(version::STAGES) || transitions.any(|one| one.kind == TransitionKind::Claimed) {
+        true => task.last_wait().1,
+        false => &task.current_state,
+    }
 }

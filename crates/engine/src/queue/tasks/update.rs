@@ -83,13 +83,17 @@ fn hand_over(
         after.extras = consumption::with_used_costs(&after.extras, update.used);
     }
     let mut changes = Vec::new();
-    if clears_steps {
+    // The handler for which the cancellation was postponed has ended, and later stages must not run.
+    let is_canceled = clears_steps && after.extras.cancellation.is_requested;
+    if is_canceled {
+        after
+            .extras
+            .edit(|extras| extras.cancellation.is_handled = false);
+    } else if clears_steps {
         (after, changes) = clear::clear(view, after, update.read_signals.as_ref())?;
     }
 
     let after = Arc::new(after);
-    // The handler for which the cancellation was postponed has ended, and later stages must not run.
-    let is_canceled = clears_steps && after.extras.cancellation.is_requested;
     let cancel = || cancellation::cancel(view, after.clone(), CancelOptions::default());
     let end = is_canceled.then(cancel).flatten();
     let row = match &end {

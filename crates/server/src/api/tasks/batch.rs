@@ -372,6 +372,8 @@ mod tests {
         let list_item_and_uuid = 6 + 36;
         let longest =
             (with_longest_numbers(task_descriptor()).encoded_len() + list_item_and_uuid) as u64;
+        // The bound counts all texts except this one.
+        let longest = longest + 255;
         assert!(longest <= response_bytes(&minimal_task()), "{longest}");
     }
 

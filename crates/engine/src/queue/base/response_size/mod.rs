@@ -9,7 +9,7 @@ mod legacy;
 use crate::store::rows::Task;
 use crate::version;
 
-/// Covers the uuid, all numbers, and the tags and lengths of the other fields.
+/// Covers the uuid, the stage, all numbers, and the tags and lengths of the other fields.
 const RESERVE_BYTES: u64 = 768;
 /// The most that a map's entry needs besides its texts: tags, lengths and a number.
 const ENTRY_BYTES: usize = 24;
