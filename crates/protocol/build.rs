@@ -15,6 +15,9 @@ const DERIVE_DESERIALIZE: &str =
 const DERIVE_SERIALIZE: &str = "#[derive(::serde::Serialize)]";
 
 const SKIP_IF_UNSET: &str = "#[serde(skip_serializing_if = \"Option::is_none\")]";
+/// The output for queues without custom states stays as released.
+const SKIP_DEFAULT_STAGE: &str =
+    "#[serde(skip_serializing_if = \"crate::proto::is_default_stage\")]";
 /// Bytes in base64, as in protobuf's own JSON.
 const BASE64_ATTRIBUTE: &str = "#[serde(with = \"crate::proto::base64_json\")]";
 /// A timestamp that JSON also shows as text.
@@ -148,6 +151,7 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
         shown.field_attribute(field, "#[serde(skip)]")
     });
     shown
+        .field_attribute(".corndogs.v1alpha1.Task.stage", SKIP_DEFAULT_STAGE)
         .bytes(".")
         .btree_map(".")
         // A test's fake server then needs no change for a new call.

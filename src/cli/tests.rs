@@ -10,7 +10,7 @@ const EMPTY_TASK: &str = concat!(
     r#"{"uuid":"","queue":"","current_state":"","auto_target_state":"","submit_time":0,"#,
     r#""update_time":0,"timeout":0,"payload":"","priority":0,"attempt":0,"worker":"","#,
     r#""expires_at":0,"not_before":0,"metadata":{},"unique_key":"","claim_timeout":0,"max_attempts":0,"#,
-    r#""retry_backoff":null,"last_error":"","keep_result":false,"start_by":0,"progress":null,"join":null,"run":"","costs":{},"used":{},"failed_attempts":0,"step_count":0,"is_canceling":false,"stage":""}"#
+    r#""retry_backoff":null,"last_error":"","keep_result":false,"start_by":0,"progress":null,"join":null,"run":"","costs":{},"used":{},"failed_attempts":0,"step_count":0,"is_canceling":false}"#
 );
 
 fn json(message: &impl Serialize) -> String {

@@ -48,6 +48,10 @@ pub fn missed_json<S: serde::Serializer>(missed: &i32, serializer: S) -> Result<
     }
 }
 
+fn is_default_stage(stage: &str) -> bool {
+    matches!(stage, "" | "submitted")
+}
+
 /// Payloads in JSON: base64, as in protobuf's own JSON.
 pub mod base64_json {
     use base64::Engine as _;

@@ -1,6 +1,5 @@
 //! Stores a task's stage, and starts the next one after a move.
 
-use super::release::with_error;
 use crate::now::Now;
 use crate::store::View;
 use crate::store::rows::{DEFAULT_STATES, Name, Task, TransitionKind};
@@ -60,7 +59,7 @@ pub(crate) fn is_move(view: &(impl View + ?Sized), before: &Task, after: &Task) 
 pub(crate) fn apply_to_update(view: &impl View, now: Now, before: &Task, mut after: Task) -> Task {
     if after.is_dead() && before.is_in_flight() && view.has(version::STAGES) {
         // The error belongs to an earlier attempt, and is not the cause of this death.
-        return with_error(after, "");
+        return without_error(after);
     }
     if !is_move(view, before, &after) {
         return after;
@@ -71,7 +70,13 @@ pub(crate) fn apply_to_update(view: &impl View, now: Now, before: &Task, mut aft
     after.extras.edit(|extras| {
         (extras.declined, extras.backoff_end_ns) = (None, 0);
     });
-    with_error(after, "")
+    without_error(after)
+}
+
+fn without_error(mut task: Task) -> Task {
+    task.extras
+        .edit(|extras| (extras.last_error, extras.error_details) = (Name::default(), None));
+    task
 }
 
 /// The state of a task's last wait. Versions before 10 forget it once checkpoints have pushed the claim out of the history.

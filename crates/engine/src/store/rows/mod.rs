@@ -31,7 +31,6 @@ mod parts;
 pub mod record;
 pub mod schema;
 mod sizes;
-mod stage;
 pub mod stats;
 mod status;
 mod steps;
@@ -67,7 +66,6 @@ pub use parts::RowParts;
 pub use record::Record;
 pub use schema::TableSchema;
 pub use sizes::RowSizes;
-pub use stage::{DEFAULT_STATES, States};
 pub use status::{Status, Statuses, is_custom_state};
 pub use steps::order::{Placement, StepOrder, WaitTotals};
 pub use steps::{
@@ -75,4 +73,5 @@ pub use steps::{
     StepSource, StepState, StepTotals, StepValue, ValueDetails, WaitDetails,
 };
 pub use table::Table;
+pub use task::stage::{DEFAULT_STATES, States};
 pub use task::{CachedHash, DEAD, EXPIRED, LEASE_EXPIRED, TIME_LIMIT_EXCEEDED, Task, answered};

@@ -1,5 +1,7 @@
 //! The stored form of a task.
 
+pub(super) mod stage;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -65,6 +65,7 @@ const ENTRY_LIMITS: [(&str, usize); 40] = [
     ("TaskFilter.uuids", MAX_BATCH_TASKS),
     ("SubmitTaskRequest.costs", MAX_COSTS),
     ("CompleteTaskRequest.used", MAX_COSTS),
+    ("UpdateTaskRequest.used", MAX_COSTS),
     ("FailTaskRequest.used", MAX_LENIENT_ENTRIES),
     ("FailTaskRequest.pause_limits", MAX_LENIENT_ENTRIES),
     ("ReleaseTaskRequest.used", MAX_LENIENT_ENTRIES),

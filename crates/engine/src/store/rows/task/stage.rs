@@ -5,9 +5,7 @@
 
 use std::sync::LazyLock;
 
-use super::history::TransitionKind;
-use super::name::Name;
-use super::task::{DEAD, Task};
+use super::{DEAD, Name, Task, TransitionKind};
 
 /// The state in which a task waits, and the state that a claim moves it to.
 pub type States = (Name, Name);
