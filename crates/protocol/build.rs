@@ -32,6 +32,8 @@ const TIMESTAMP_FIELDS: &[&str] = &[
     "DeadCause.last_time",
     "GetQueueFiguresResponse.window_start",
     "GetQueueFiguresResponse.window_end",
+    "GetPipelineResponse.window_start",
+    "GetPipelineResponse.window_end",
     "GetWorkersResponse.window_start",
     "GetWorkersResponse.window_end",
     "LineFigures.oldest_submit_time",

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use super::admin::{backups, cluster};
 use super::monitoring::incidents::notifications;
 use super::monitoring::{
-    annotations, connected_workers, dead_causes, live_causes, overview, scaler, setting_changes,
-    stats,
+    annotations, connected_workers, dead_causes, live_causes, overview, pipeline, scaler,
+    setting_changes, stats,
 };
 use super::queues::{counts, limit_changes, limit_usage, schedules, settings};
 use super::raw_codec::{CallHandler, box_reply, box_reply_stream, decode_request};
@@ -269,6 +269,8 @@ calls! {
             GetOverviewRequest: |_, needs| needs.require(READ, RoleScope::AnyQueue);
         GetQueueFigures: run_read(stats::get_queues),
             GetQueueFiguresRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
+        GetPipeline: run_read(pipeline::get),
+            GetPipelineRequest: |r, needs| needs.require(READ, RoleScope::Queue(&r.queue));
         GetFunctions: run_read(stats::get_functions),
             GetFunctionsRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
         GetWorkers: run_read(stats::get_workers),

@@ -9,6 +9,7 @@ pub(crate) mod health;
 pub(crate) mod incidents;
 pub(super) mod live_causes;
 pub(super) mod overview;
+pub(super) mod pipeline;
 pub(super) mod scaler;
 mod selected_queues;
 pub(super) mod setting_changes;

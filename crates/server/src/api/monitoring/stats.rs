@@ -32,7 +32,7 @@ const MAX_ROWS: usize = 1000;
 
 /// The window that a request asks for.
 #[derive(Clone, Copy, Debug)]
-struct RequestedWindow {
+pub(super) struct RequestedWindow {
     since_ns: i64,
     until_ns: i64,
     now_ns: i64,
@@ -40,7 +40,7 @@ struct RequestedWindow {
 }
 
 impl RequestedWindow {
-    fn parse(since: i64, until: i64, now_ns: i64) -> CheckResult<Self> {
+    pub(super) fn parse(since: i64, until: i64, now_ns: i64) -> CheckResult<Self> {
         validate::time("since", since)?;
         validate::time("until", until)?;
         let until_ns = if until == 0 { now_ns } else { until };
@@ -60,7 +60,7 @@ impl RequestedWindow {
     }
 
     /// Returns the resolved window and the current time.
-    fn resolve(self, view: &dyn View) -> (Window, i64) {
+    pub(super) fn resolve(self, view: &dyn View) -> (Window, i64) {
         let now_ns = self.now_ns.max(view.header().now.wall_ns);
         let figures = view.stats();
         let window = figures.window(self.since_ns, self.until_ns, now_ns, self.resolution);
