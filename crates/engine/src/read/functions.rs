@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::delay_analysis::{MIN_DURATION_US, MIN_SAMPLES, SLOWDOWN_FACTOR, Slowdown};
 use crate::store::View;
 use crate::store::stats::{
-    Histogram, Resolution, SlotKey, StatsCell, Subject, SubjectKind, Window,
+    Event, Histogram, Resolution, SlotKey, StatsCell, Subject, SubjectKind, Window,
 };
 
 const DAY_NS: i64 = 24 * 3_600_000_000_000;
@@ -18,7 +18,7 @@ pub fn busiest(view: &dyn View, window: Window, queue: Option<&str>) -> Vec<(Sub
         .into_iter()
         .map(|(subject, cell)| (subject.clone(), cell))
         .collect();
-    found.sort_by_key(|(_, cell)| Reverse(cell.attempts()));
+    found.sort_by_key(|(_, cell)| Reverse(cell.attempts() + cell.count(Event::Moved)));
     found
 }
 

@@ -166,12 +166,14 @@ fn format_last_hour(overview: &QueueOverview) -> String {
         }
         None => "-".to_owned(),
     };
-    format_pairs(&[
-        ("completed", events.completed.to_string()),
+    let mut pairs = vec![("completed", events.completed.to_string())];
+    pairs.extend((events.moved > 0).then(|| ("moved", events.moved.to_string())));
+    pairs.extend([
         ("failed", events.failed.to_string()),
         ("wait_time", quantiles(overview.waited)),
         ("run_time", quantiles(overview.worked)),
-    ])
+    ]);
+    format_pairs(&pairs)
 }
 
 fn format_groups(groups: &[GroupFigures]) -> String {

@@ -1,6 +1,8 @@
 //! Commands that show statistics of queues and workers, and their history.
 
 pub mod annotate;
+mod pipeline;
+mod window;
 
 use clap::{Args, ValueEnum};
 use corndogs_clock::durations;
@@ -13,7 +15,6 @@ use crate::cli::commands::limit::fetch_queues;
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
-use crate::cli::flags::request_fields::parse_past_time;
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::name_hints::did_you_mean;
 use crate::cli::output::table::{format_table, header_row, optional_count, remove_empty_columns};
@@ -22,36 +23,22 @@ use crate::cli::output::text_format::{format_pause_details, format_section};
 use crate::cli::output::time_format::rfc3339;
 use crate::proto::v1alpha1::*;
 use crate::store::rows::is_custom_state;
+use window::{TimeWindowFlags, format_window, with_completeness_note};
 
 verbs! {
     /// Show throughput, latency and failures of queues and functions
     StatsCommand {
         Queues(ShowQueueStats),
+        Pipeline(pipeline::ShowPipeline),
         Functions(ShowFunctions),
         History(ShowHistory),
         Annotate(annotate::Annotate),
     }
 }
 
-const MORE_ROWS_NOTE: &str =
-    "more rows are available; increase --max, or continue with the --after-* options";
-const INCOMPLETE_STATS_NOTE: &str =
-    "statistics for this period are incomplete, because the capacity for storing them was exceeded";
-
-/// The start and end of a time window.
-#[derive(Debug, Args)]
-struct TimeWindowFlags {
-    /// Start of the time window: a timestamp, or a duration before now, such as 10m [default: one hour before the end].
-    #[arg(long, value_name = "TIME", value_parser = parse_past_time, default_value = "0", hide_default_value = true)]
-    since: i64,
-    /// End of the time window: a timestamp, or a duration before now [default: now].
-    #[arg(long, value_name = "TIME", value_parser = parse_past_time, default_value = "0", hide_default_value = true)]
-    until: i64,
-}
-
 /// Show task counts and recent activity by queue
 ///
-/// A queue that defines its own states has a row for each state.
+/// A queue that defines its own states has a row for each state. `stats pipeline` shows them as stages, in order.
 #[derive(Debug, Args)]
 pub struct ShowQueueStats {
     /// Show only this queue [default: all].
@@ -99,6 +86,15 @@ impl ShowQueueStats {
             .client
             .read(request, TaskService::get_queue_figures)
             .await?;
+        if is_terminal()
+            && !self.queue.is_empty()
+            && response.lines.iter().any(|line| line.is_custom_state)
+        {
+            print_note(&format!(
+                "`corndogs stats pipeline -q {}` shows this queue's stages in order",
+                shell_quote(&self.queue)
+            ));
+        }
         let mut queues = Vec::new();
         if response.lines.iter().any(|line| line.delayed > 0) {
             let request = GetOverviewRequest {
@@ -211,7 +207,7 @@ fn format_functions(response: &GetFunctionsResponse) -> String {
         &[
             &["function", "queue"],
             &ATTEMPT_TITLES[..],
-            &["median_changed"],
+            &["median_changed", "moved"],
         ]
         .concat(),
     )];
@@ -227,9 +223,10 @@ fn format_functions(response: &GetFunctionsResponse) -> String {
             0 => String::new(),
             _ => format!("from {earlier} to {recent}"),
         });
+        row.push(optional_count(one.events.unwrap_or_default().moved));
         rows.push(row);
     }
-    remove_empty_columns(&mut rows, &["median_changed"]);
+    remove_empty_columns(&mut rows, &["median_changed", "moved"]);
     format_window(response.window_start, response.window_end) + &format_table(&rows)
 }
 
@@ -405,22 +402,6 @@ impl ShowHistory {
             false => answer,
         })
     }
-}
-
-fn with_completeness_note(
-    answer: CommandOutput,
-    has_more: bool,
-    is_complete: bool,
-) -> CommandOutput {
-    match (has_more, is_complete) {
-        (true, _) => answer.with_note(MORE_ROWS_NOTE),
-        (false, false) => answer.with_note(INCOMPLETE_STATS_NOTE),
-        _ => answer,
-    }
-}
-
-fn format_window(start: i64, end: i64) -> String {
-    format!("from {} to {}\n", rfc3339(start), rfc3339(end))
 }
 
 /// Combines the lines of one queue, unless it defines its own states.
@@ -664,13 +645,18 @@ fn format_steps(
     titles: &[&str],
     cells: impl Fn(&HistoryStep) -> Vec<String>,
 ) -> String {
+    let moved = |step: &HistoryStep| step.events.unwrap_or_default().moved;
+    let has_moves = response.steps.iter().any(|step| moved(step) > 0);
     let mut rows = vec![header_row(&[&["start"], titles].concat())];
+    rows[0].extend(has_moves.then(|| "moved".to_owned()));
     let mut marks = response.marks.iter().peekable();
     for step in &response.steps {
         while let Some(mark) = marks.next_if(|mark| mark.time < step.start) {
             rows.push(annotation_row(mark));
         }
-        rows.push([vec![rfc3339(step.start)], cells(step)].concat());
+        let mut row = [vec![rfc3339(step.start)], cells(step)].concat();
+        row.extend(has_moves.then(|| moved(step).to_string()));
+        rows.push(row);
     }
     rows.extend(marks.map(annotation_row));
     format_table(&rows)
