@@ -223,8 +223,8 @@ def test_it_shows_where_tasks_went(start, open_page):
     # States appear only once the queue has a custom one.
     expect(page.get_by_role("main")).not_to_contain_text("submitted-working")
     call(server, "SubmitTask", {"queue": "mail", "currentState": "review"})
-    flow = page.get_by_label("State transitions")
-    for went in ["→ submitted-working 3", "→ completed 1", "→ dead 1", "→ archive submitted 1"]:
+    flow = page.get_by_role("list", name="Stages")
+    for went in ["2 completed", "1 became dead", "1 to submitted in archive"]:
         expect(flow.get_by_text(went)).to_be_visible()
     # The chart has a time scale: the legend shows the time under the pointer.
     page.locator(".u-over").first.hover()

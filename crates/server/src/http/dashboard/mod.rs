@@ -57,6 +57,9 @@ files! {
     SCRIPT "queues/function-pauses.js";
     SCRIPT "queues/functions.js";
     SCRIPT "queues/groups.js";
+    SCRIPT "queues/pipeline.js";
+    SCRIPT "queues/pipeline-arrows.js";
+    SCRIPT "queues/pipeline-stage.js";
     SCRIPT "queues/queue.js";
     SCRIPT "queues/queues.js";
     SCRIPT "queues/settings-form.js";

@@ -68,10 +68,11 @@ function Chart({ steps: all, marks = [], stepLengthS, isFunction, onPick }) {
   const times = steps.map(step => ms(step.start) / 1000 + stepLengthS);
   const known = value => (value === undefined ? null : number(value));
   const hasUnfinished = !isFunction && all.some(step => step.unfinished !== undefined);
+  const hasMoves = all.some(step => step.events?.moved);
   // Each line has a label, a color, a scale, and its value in a step.
   const rates = [
     !isFunction && ["Submitted", "--in", "y", step => number(step.events?.submitted)],
-    ["Completed", "--out", "y", step => number(step.events?.completed)], ["Failed", "--hot", "y", step => failed(step.events)],
+    ["Completed", "--out", "y", step => number(step.events?.completed)], hasMoves && ["Moved to another stage", "--suspended", "y", step => number(step.events?.moved)], ["Failed", "--hot", "y", step => failed(step.events)],
   ].filter(Boolean);
   const state = [
     hasUnfinished && ["Unfinished", "--in", "y", step => known(step.unfinished)],
@@ -87,7 +88,7 @@ function Chart({ steps: all, marks = [], stepLengthS, isFunction, onPick }) {
     const fit = new ResizeObserver(([{ contentRect: { width } }]) => width && charts.current.forEach(chart => chart.width !== width && chart.setSize({ width, height: chart.height })));
     fit.observe(place.current.firstChild);
     return () => { fit.disconnect(); charts.current.forEach(chart => chart.destroy()); };
-  }, [hasUnfinished, isDark]);
+  }, [hasUnfinished, hasMoves, isDark]);
   useEffect(() => charts.current.forEach((chart, at) => {
     const { data: [before], scales: { x: { min, max } } } = chart;
     // A new chart has no scale yet.
@@ -108,7 +109,7 @@ function Chart({ steps: all, marks = [], stepLengthS, isFunction, onPick }) {
     place.current.ariaValueText = [...place.current.querySelectorAll(".u-series > *, .tooltip")].map(cell => cell.textContent).join(" ");
   };
   return html`<div class="chart" ref=${place} role="slider" tabindex="0" aria-valuemax=${steps.length - 1} aria-valuenow="0"
-    aria-label=${`${isFunction ? "Completed" : "Submitted, completed"} and failed tasks per ${duration(stepLengthS * 1000)}. Use the arrow keys to move${onPick ? " and Enter to select" : ""}`} onKeyDown=${press} onClick=${event => event.target.closest(".u-over") && pick()}><div /><div /></div>`;
+    aria-label=${`${isFunction ? "Completed" : "Submitted, completed"}${hasMoves ? ", moved" : ""} and failed tasks per ${duration(stepLengthS * 1000)}. Use the arrow keys to move${onPick ? " and Enter to select" : ""}`} onKeyDown=${press} onClick=${event => event.target.closest(".u-over") && pick()}><div /><div /></div>`;
 }
 
 /** The step length in seconds, the label, and the number of steps. */

@@ -59,12 +59,13 @@ export function QueueWorkers({ queue }) {
 function Activity({ queue, search }) {
   const found = usePolled(() => call("GetWorkers", { queue, maxWorkers: 1000 }), [queue], REFRESH_MS);
   // The server has one row for each state.
-  const merge = states => ({ ...states.sort((a, b) => number(b.lastSeen) - number(a.lastSeen))[0], ...Object.fromEntries(["claimed", "completed", "failed", "timedOut"].map(name => [name, sumOf(states, name)])) });
+  const merge = states => ({ ...states.sort((a, b) => number(b.lastSeen) - number(a.lastSeen))[0], ...Object.fromEntries(["claimed", "completed", "moved", "failed", "timedOut"].map(name => [name, sumOf(states, name)])) });
   const rows = [...Map.groupBy(found.data?.workers ?? [], row => JSON.stringify([row.worker, row.queue])).values()].map(merge).filter(row => row.worker.includes(search)).sort((a, b) => a.worker.localeCompare(b.worker));
+  const hasMoves = rows.some(row => row.moved);
   return html`<h3>Activity in the last hour</h3><${ErrorBanner} error=${found.error} />
-    <${Table} label="Activity" of=${found.of} titles=${["Worker", "Queue", "Last seen", "#Claimed", "#Completed", "#Failed", "#Timed out"]}>${rows.map(row => html`<tr key=${JSON.stringify([row.worker, row.queue])}>
+    <${Table} label="Activity" of=${found.of} titles=${["Worker", "Queue", "Last seen", "#Claimed", "#Completed", ...(hasMoves ? ["#Moved"] : []), "#Failed", "#Timed out"]}>${rows.map(row => html`<tr key=${JSON.stringify([row.worker, row.queue])}>
       <td><a href=${link("tasks", "", { worker: row.worker })}>${row.worker}</a></td><td><a href=${link("queue", row.queue)}>${row.queue}</a></td><td>${ago(row.lastSeen)}</td>
-      <td class="n">${countOrDash(row.claimed)}</td><td class="n">${countOrDash(row.completed)}</td><td class=${`n ${number(row.failed) ? "hot" : ""}`}>${countOrDash(row.failed)}</td><td class=${`n ${number(row.timedOut) ? "hot" : ""}`}>${countOrDash(row.timedOut)}</td></tr>`)}</${Table}>
+      <td class="n">${countOrDash(row.claimed)}</td><td class="n">${countOrDash(row.completed)}</td>${hasMoves && html`<td class="n">${countOrDash(row.moved)}</td>`}<td class=${`n ${number(row.failed) ? "hot" : ""}`}>${countOrDash(row.failed)}</td><td class=${`n ${number(row.timedOut) ? "hot" : ""}`}>${countOrDash(row.timedOut)}</td></tr>`)}</${Table}>
     <p class="soft">Activity is recorded only for workers that send a name with their claims.</p>`;
 }
 

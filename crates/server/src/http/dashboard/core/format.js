@@ -72,8 +72,11 @@ export const sentence = text => `${text[0].toUpperCase()}${text.slice(1).replace
 /** The number of failed and timed-out attempts in these event counts. */
 export const failed = events => number(events?.failed) + number(events?.timedOut);
 
+/** The number of attempts that ended with a completion, or with a move to another stage. */
+export const succeeded = events => number(events?.completed) + number(events?.moved);
+
 /** Claims are not the denominator, because a durable function is claimed again after each wait. */
-export const failureRate = events => percent(failed(events), failed(events) + number(events?.completed));
+export const failureRate = events => percent(failed(events), failed(events) + succeeded(events));
 
 export const bytesOf = base64 => Uint8Array.from(atob(base64 ?? ""), letter => letter.charCodeAt(0));
 export const base64Of = text => btoa(Array.from(new TextEncoder().encode(text), byte => String.fromCharCode(byte)).join(""));

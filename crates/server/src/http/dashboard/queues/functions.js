@@ -22,7 +22,7 @@ function withBacklog(stats, backlog) {
   return [...rows.values()];
 }
 
-function Row({ queue, function: name, events = {}, runTime = {}, earlierP50Us, recentP50Us, backlog, ...counts }) {
+function Row({ queue, function: name, events = {}, runTime = {}, earlierP50Us, recentP50Us, backlog, hasMoves, ...counts }) {
   const tasks = stands => {
     if (!counts[stands]) return backlog.isPartial || !name ? "?" : "–";
     return html`<a href=${link("tasks", "", { queue, function: name, stands })}>${backlog.isPartial && "≥ "}${count(counts[stands])}</a>`;
@@ -30,13 +30,13 @@ function Row({ queue, function: name, events = {}, runTime = {}, earlierP50Us, r
   const isSlower = number(recentP50Us) > number(earlierP50Us);
   return html`<tr><td class="name">${name ? html`<a href=${link("functions", name, { queue })}>${name}</a>` : "No function"}</td><td><a href=${link("queue", queue)}>${queue}</a></td>
     ${backlog && html`<td class="n">${tasks("waiting")}</td><td class="n">${tasks("retrying")}</td>`}
-    <td class="n">${countOrDash(events.completed)}</td><td class="n">${countOrDash(failed(events))}</td><td class=${`n ${failed(events) ? "hot" : ""}`}>${failureRate(events)}</td>
+    <td class="n">${countOrDash(events.completed)}</td>${hasMoves && html`<td class="n">${countOrDash(events.moved)}</td>`}<td class="n">${countOrDash(failed(events))}</td><td class=${`n ${failed(events) ? "hot" : ""}`}>${failureRate(events)}</td>
     <td class="n">${countOrDash(events.dead)}</td><td class="n">${micros(runTime.p50Us)} / ${micros(runTime.p99Us)}</td>
     <td class=${isSlower ? "hot" : ""}>${number(recentP50Us) ? `${isSlower ? "slower" : "faster"}: from ${micros(earlierP50Us)} to ${micros(recentP50Us)}` : "–"}</td></tr>`;
 }
 
-const FunctionTable = ({ rows, of, backlog }) => html`<${Table} label="Functions" of=${of} titles=${["Function", "Queue", ...(backlog ? ["#Waiting now", "#Retrying now"] : []), "#Completed", "#Failed", "#Failure rate", "#Became dead", "#Run time p50 / p99", "Change of the median"]}>
-  ${rows.map(row => html`<${Row} key=${keyOf(row)} backlog=${backlog} ...${row} />`)}</${Table}>`;
+const FunctionTable = ({ rows, of, backlog, hasMoves = rows.some(row => row.events?.moved) }) => html`<${Table} label="Functions" of=${of} titles=${["Function", "Queue", ...(backlog ? ["#Waiting now", "#Retrying now"] : []), "#Completed", ...(hasMoves ? ["#Moved"] : []), "#Failed", "#Failure rate", "#Became dead", "#Run time p50 / p99", "Change of the median"]}>
+  ${rows.map(row => html`<${Row} key=${keyOf(row)} backlog=${backlog} hasMoves=${hasMoves} ...${row} />`)}</${Table}>`;
 
 /** The busiest functions of a queue. */
 export function QueueFunctions({ queue }) {

@@ -15,25 +15,14 @@ import { statusTotals } from "../tasks/status.js";
 import { PausedFunctions } from "./function-pauses.js";
 import { QueueFunctions } from "./functions.js";
 import { Groups } from "./groups.js";
+import { Pipeline } from "./pipeline.js";
 import { oldestAge } from "./queues.js";
 import { SettingsForm } from "./settings-form.js";
 
-/** The number of dead tasks in a state. They do not count as waiting. */
-const dead = (state, live, inFlight, delayed) => (state === "dead" ? number(live) - number(inFlight) - number(delayed) : 0);
-
-/** Each state with its task counts, and its transitions in the last hour. */
-function Flow({ queue, lines }) {
-  const to = flow => (flow.queue === queue ? flow.state : flow.queue ? html`<a href=${link("queue", flow.queue)}>${flow.queue}</a> ${flow.state}` : "elsewhere");
-  const deadLast = [...lines].sort((a, b) => (a.state === "dead") - (b.state === "dead"));
-  return html`<ol class="flow" aria-label="State transitions">${deadLast.map(({ state, live, waiting, inFlight, delayed, suspended, flows = [] }) => html`<li key=${state} class=${state === "dead" ? "dead" : ""}>
-    <a href=${link("tasks", "", { queue, state })}>${state}</a> <span class="soft">${[[waiting, "waiting"], [dead(state, live, inFlight, delayed), dead(state, live, inFlight, delayed) === 1 ? "task" : "tasks"], [inFlight, "running"], [delayed, "not yet due"], [suspended, "suspended"]].filter(([tasks]) => number(tasks)).map(([tasks, what]) => `${count(tasks)} ${what}`).join(", ") || "empty"}</span>
-    ${flows.length > 0 && html`<ul>${flows.map(flow => html`<li class=${flow.state === "dead" ? "hot" : ""}>→ ${to(flow)} <b>${count(flow.count)}</b></li>`)}</ul>`}</li>`)}</ol>`;
-}
-
 const EVENT_TITLES = ["#Submitted", "#Claimed", "#Completed", "#Failed", "#Became dead", "#Expired", "#Wait p50 / p99", "#Run p50 / p99"];
 
-const EventCells = ({ events = {}, waited = {}, worked = {} }) => html`
-  ${[events.submitted, events.claimed, events.completed].map(tasks => html`<td class="n">${countOrDash(tasks)}</td>`)}
+const EventCells = ({ events = {}, waited = {}, worked = {}, hasMoves }) => html`
+  ${[events.submitted, events.claimed, events.completed, ...(hasMoves ? [events.moved] : [])].map(tasks => html`<td class="n">${countOrDash(tasks)}</td>`)}
   ${[failed(events), events.dead].map(tasks => html`<td class=${`n ${number(tasks) ? "hot" : ""}`}>${countOrDash(tasks)}</td>`)}<td class="n">${countOrDash(events.expired)}</td>
   ${[waited, worked].map(({ p50Us, p99Us }) => html`<td class="n">${micros(p50Us)} / ${micros(p99Us)}</td>`)}`;
 
@@ -46,12 +35,11 @@ function Activity({ summary, lines = [] }) {
 
 /** The current counts and recent events of each state. */
 function States({ queue, lines }) {
-  return html`<h3>Tasks by state, and transitions in the last hour</h3>
-    ${lines && html`<${Flow} ...${{ queue, lines }} />`}
-    <${Table} label="States" titles=${["State", "#Waiting", "#Oldest", "#Running", "#Not yet due", "#Suspended", ...EVENT_TITLES]}>
+  return html`<h3>Tasks by state</h3>
+    <${Table} label="States" titles=${["State", "#Waiting", "#Oldest", "#Running", "#Not yet due", "#Suspended", ...EVENT_TITLES.toSpliced(3, 0, "#Moved")]}>
       ${(lines ?? []).map(({ state, ...line }) => html`<tr key=${state}>
         <td><a href=${link("tasks", "", { queue, state })}>${state}</a></td><td class="n">${countOrDash(line.waiting)}</td><td class="n">${oldestAge({ ...line, mayBeOlder: number(line.oldestAgeMs) && !line.isOldestExact })}</td><td class="n">${countOrDash(line.inFlight)}</td><td class="n">${countOrDash(line.delayed)}</td><td class="n">${countOrDash(line.suspended)}</td>
-        <${EventCells} ...${line} /></tr>`)}</${Table}>
+        <${EventCells} ...${line} hasMoves=${true} /></tr>`)}</${Table}>
     <p class="soft">Event counts cover the last hour. Each event is counted under the task's previous state.</p>`;
 }
 
@@ -93,6 +81,7 @@ export function Queue({ name, may }) {
     <div class="row"><${Pause} isPaused=${settings.paused} isEndless=${true} set=${pause} ask=${confirmResume(name, () => stats.waiting)} done=${about.again} disabled=${isReadOnly} />
       <${SubmitTask} queue=${name} may=${may} /><a href=${link("tasks", "", { queue: name })}>Tasks</a><a href=${link("dead", "", { queue: name })}>Dead tasks</a><a href=${link("workers", "", { queue: name })}>Workers</a></div>
     ${about.data && html`<${SettingsForm} queue=${name} about=${about.data} done=${about.again} disabled=${isReadOnly} />`}
+    ${summary.data?.hasCustomStates && html`<${Pipeline} queue=${name} />`}
     ${!isUnknown && html`<div class="card"><${History} queue=${name} /></div>`}
     <${QueueWorkers} queue=${name} />
     ${summary.data && html`<${summary.data.hasCustomStates ? States : Activity} queue=${name} summary=${summary.data} lines=${lines.data?.lines} />`}
