@@ -158,6 +158,7 @@ gates! {
     10 STAGES "A task stores its stage, and a move to another one ends its backoff, clears its error and can delete its steps."
     10 STAGE_ORDER "A claim leaves scarce capacity to the earlier tasks of other stages that have waiting claims."
     10 MOVE_COUNTS "The statistics count the attempts that end with a move to another stage."
+    10 STATE_PAUSES "A queue's settings can pause single states."
     10 BULK_CLAIM_TIMEOUTS "A bulk update's timeout replaces a task's claim timeout."
 }
 

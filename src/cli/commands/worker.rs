@@ -14,6 +14,7 @@ use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
 use crate::proto::v1alpha1::{
     ConnectedWorker, ListConnectedWorkersRequest, ListConnectedWorkersResponse, RunningTask,
 };
+use crate::store::rows::is_custom_state;
 
 verbs! {
     /// Show the workers that process tasks
@@ -122,9 +123,13 @@ fn format_workers(response: &ListConnectedWorkersResponse, with_tasks: bool) -> 
         "longest",
         "client",
         "address",
+        "stages",
     ])];
     rows.extend(workers.iter().map(|worker| worker_row(worker, now_ns)));
-    remove_empty_columns(&mut rows, &["abandoned", "longest", "client", "address"]);
+    remove_empty_columns(
+        &mut rows,
+        &["abandoned", "longest", "client", "address", "stages"],
+    );
     let mut tasks = vec![header_row(&[
         "uuid",
         "worker",
@@ -183,7 +188,16 @@ fn worker_row(worker: &ConnectedWorker, now_ns: i64) -> Vec<String> {
             .unwrap_or_default(),
         escape_control(&worker.client),
         escape_control(&worker.address),
+        format_stages(&worker.states),
     ]
+}
+
+/// Empty if a worker claims only from the default state.
+fn format_stages(states: &[String]) -> String {
+    let has_custom = states.iter().any(|state| is_custom_state(state));
+    let shown = states.iter().filter(|_| has_custom);
+    let shown: Vec<_> = shown.map(|state| escape_name(state)).collect();
+    shown.join(",")
 }
 
 fn format_run_time(task: &RunningTask, now_ns: i64) -> String {

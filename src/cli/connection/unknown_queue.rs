@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_name;
+use corndogs_console::notice::print_note;
 
 use super::client::{ClientFlags, TaskService};
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
@@ -74,7 +75,7 @@ pub async fn unused_queue_warning(client: &ClientFlags, queue: &str) -> Option<S
 pub async fn warn_if_unused(client: &ClientFlags, queue: &str) {
     if !queue.is_empty() && !has_had_tasks(client, queue).await.unwrap_or(true) {
         let meant = suggest_queues(client, queue).await;
-        corndogs_console::notice::print_note(&format!(
+        print_note(&format!(
             "warning: queue {} has had no tasks yet{meant}",
             escape_name(queue)
         ));
@@ -89,6 +90,24 @@ pub async fn has_had_state(
 ) -> Result<bool, CommandError> {
     let seen = fetch_queue_stats(client, queue, 1000).await?;
     Ok(seen.lines.iter().any(|line| line.state == state))
+}
+
+/// Warns about a state in which no task has waited, such as a typo or a working state.
+pub async fn warn_if_no_stage(client: &ClientFlags, queue: &str, state: &str) {
+    // The caller may not be authorized to check.
+    let seen = fetch_queue_stats(client, queue, 1000).await;
+    let lines = seen.unwrap_or_default().lines.into_iter();
+    let stages = lines.filter(|line| {
+        line.waiting + line.delayed > 0 || line.events.as_ref().is_some_and(|it| it.claimed > 0)
+    });
+    let stages: BTreeSet<_> = stages.map(|line| line.state).collect();
+    if !stages.is_empty() && !stages.contains(state) {
+        let meant = name_hints::did_you_mean(state, stages);
+        let state = escape_name(state);
+        corndogs_console::notice::print_note(&format!(
+            "warning: no task has waited in the state {state}{meant}"
+        ));
+    }
 }
 
 /// Whether the queue has tasks, or has recently had some.

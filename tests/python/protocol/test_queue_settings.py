@@ -22,7 +22,8 @@ from corndogs_client import RateLimit, RetryBackoff, SyncClient
 from corndogs_client.managing import QueueOptions
 
 # A pause is an operation with its own commands and methods, and `queue` is the key of the settings.
-NOT_SETTINGS = {"queue", "paused", "pause_for", "paused_until", "pause_reason", "pause_function", "paused_functions"}
+PARTIAL_PAUSES = {"pause_function", "paused_functions", "pause_state", "paused_states"}
+NOT_SETTINGS = {"queue", "paused", "pause_for", "paused_until", "pause_reason", *PARTIAL_PAUSES}
 
 # Released names that differ from the protocol's.
 CLI_FLAGS = {"default_max_attempts": "max-attempts", "default_retry_backoff": "retry-initial", "weights": "weight"}

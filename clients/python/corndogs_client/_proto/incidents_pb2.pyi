@@ -61,14 +61,26 @@ class Cause(_message.Message):
     def __init__(self, cause: _Optional[str] = ..., dead: _Optional[int] = ..., retried: _Optional[int] = ..., queues: _Optional[_Iterable[_Union[CauseInQueue, _Mapping]]] = ..., first_time: _Optional[int] = ..., last_time: _Optional[int] = ..., last_error: _Optional[str] = ..., last_uuid: _Optional[str] = ..., values: _Optional[_Iterable[_Union[CauseValues, _Mapping]]] = ..., failures: _Optional[int] = ...) -> None: ...
 
 class CauseInQueue(_message.Message):
-    __slots__ = ("queue", "dead", "retried")
+    __slots__ = ("queue", "dead", "retried", "stages")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     DEAD_FIELD_NUMBER: _ClassVar[int]
     RETRIED_FIELD_NUMBER: _ClassVar[int]
+    STAGES_FIELD_NUMBER: _ClassVar[int]
     queue: str
     dead: int
     retried: int
-    def __init__(self, queue: _Optional[str] = ..., dead: _Optional[int] = ..., retried: _Optional[int] = ...) -> None: ...
+    stages: _containers.RepeatedCompositeFieldContainer[CauseInStage]
+    def __init__(self, queue: _Optional[str] = ..., dead: _Optional[int] = ..., retried: _Optional[int] = ..., stages: _Optional[_Iterable[_Union[CauseInStage, _Mapping]]] = ...) -> None: ...
+
+class CauseInStage(_message.Message):
+    __slots__ = ("stage", "dead", "retried")
+    STAGE_FIELD_NUMBER: _ClassVar[int]
+    DEAD_FIELD_NUMBER: _ClassVar[int]
+    RETRIED_FIELD_NUMBER: _ClassVar[int]
+    stage: str
+    dead: int
+    retried: int
+    def __init__(self, stage: _Optional[str] = ..., dead: _Optional[int] = ..., retried: _Optional[int] = ...) -> None: ...
 
 class CauseValues(_message.Message):
     __slots__ = ("key", "count", "most")

@@ -26,7 +26,7 @@ class RateLimit(_message.Message):
     def __init__(self, amount: _Optional[int] = ..., per: _Optional[int] = ...) -> None: ...
 
 class QueueSettings(_message.Message):
-    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "paused_until", "pause_reason", "max_waiting_per_group", "rate_limit", "payload_retention", "max_bytes", "dead_retention", "paused_functions", "due_order", "acceptable_wait", "time_limit")
+    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "paused_until", "pause_reason", "max_waiting_per_group", "rate_limit", "payload_retention", "max_bytes", "dead_retention", "paused_functions", "due_order", "acceptable_wait", "time_limit", "paused_states")
     class WeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -61,6 +61,7 @@ class QueueSettings(_message.Message):
     DUE_ORDER_FIELD_NUMBER: _ClassVar[int]
     ACCEPTABLE_WAIT_FIELD_NUMBER: _ClassVar[int]
     TIME_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_STATES_FIELD_NUMBER: _ClassVar[int]
     queue: str
     paused: bool
     max_in_flight: int
@@ -88,7 +89,32 @@ class QueueSettings(_message.Message):
     due_order: bool
     acceptable_wait: int
     time_limit: int
-    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., paused_until: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ..., max_bytes: _Optional[int] = ..., dead_retention: _Optional[int] = ..., paused_functions: _Optional[_Iterable[_Union[PausedFunction, _Mapping]]] = ..., due_order: bool = ..., acceptable_wait: _Optional[int] = ..., time_limit: _Optional[int] = ...) -> None: ...
+    paused_states: _containers.RepeatedCompositeFieldContainer[PausedState]
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., paused_until: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ..., max_bytes: _Optional[int] = ..., dead_retention: _Optional[int] = ..., paused_functions: _Optional[_Iterable[_Union[PausedFunction, _Mapping]]] = ..., due_order: bool = ..., acceptable_wait: _Optional[int] = ..., time_limit: _Optional[int] = ..., paused_states: _Optional[_Iterable[_Union[PausedState, _Mapping]]] = ...) -> None: ...
+
+class PausedState(_message.Message):
+    __slots__ = ("state", "since", "paused_until", "reason")
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    SINCE_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_UNTIL_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    state: str
+    since: int
+    paused_until: int
+    reason: str
+    def __init__(self, state: _Optional[str] = ..., since: _Optional[int] = ..., paused_until: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
+
+class PauseState(_message.Message):
+    __slots__ = ("state", "paused", "pause_for", "reason")
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
+    PAUSE_FOR_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    state: str
+    paused: bool
+    pause_for: int
+    reason: str
+    def __init__(self, state: _Optional[str] = ..., paused: bool = ..., pause_for: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class PausedFunction(_message.Message):
     __slots__ = ("function", "since", "paused_until", "reason")
@@ -115,7 +141,7 @@ class PauseFunction(_message.Message):
     def __init__(self, function: _Optional[str] = ..., paused: bool = ..., pause_for: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class SetQueueRequest(_message.Message):
-    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "pause_for", "pause_reason", "max_waiting_per_group", "rate_limit", "payload_retention", "max_bytes", "dead_retention", "pause_function", "due_order", "acceptable_wait", "time_limit")
+    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "pause_for", "pause_reason", "max_waiting_per_group", "rate_limit", "payload_retention", "max_bytes", "dead_retention", "pause_function", "due_order", "acceptable_wait", "time_limit", "pause_state")
     class WeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -150,6 +176,7 @@ class SetQueueRequest(_message.Message):
     DUE_ORDER_FIELD_NUMBER: _ClassVar[int]
     ACCEPTABLE_WAIT_FIELD_NUMBER: _ClassVar[int]
     TIME_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    PAUSE_STATE_FIELD_NUMBER: _ClassVar[int]
     queue: str
     paused: bool
     max_in_flight: int
@@ -177,7 +204,8 @@ class SetQueueRequest(_message.Message):
     due_order: bool
     acceptable_wait: int
     time_limit: int
-    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., pause_for: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ..., max_bytes: _Optional[int] = ..., dead_retention: _Optional[int] = ..., pause_function: _Optional[_Union[PauseFunction, _Mapping]] = ..., due_order: bool = ..., acceptable_wait: _Optional[int] = ..., time_limit: _Optional[int] = ...) -> None: ...
+    pause_state: PauseState
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., pause_for: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ..., max_bytes: _Optional[int] = ..., dead_retention: _Optional[int] = ..., pause_function: _Optional[_Union[PauseFunction, _Mapping]] = ..., due_order: bool = ..., acceptable_wait: _Optional[int] = ..., time_limit: _Optional[int] = ..., pause_state: _Optional[_Union[PauseState, _Mapping]] = ...) -> None: ...
 
 class SetQueueResponse(_message.Message):
     __slots__ = ("settings", "retries")

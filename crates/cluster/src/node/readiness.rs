@@ -255,9 +255,14 @@ fn unavailable_reason(node: &Node, status: &GroupStatus) -> Option<String> {
 }
 
 impl Node {
+    /// Whether the cluster has reported that this node was removed or replaced.
+    pub fn is_former_member(&self) -> bool {
+        self.peers.is_removed() || self.peers.is_replaced()
+    }
+
     /// Why this node cannot commit, if it is a member that lacks a quorum.
     pub fn quorum_problem(&self) -> Option<String> {
-        if self.peers.is_removed() || self.peers.is_replaced() {
+        if self.is_former_member() {
             return None;
         }
         match self.health.get() {

@@ -14,11 +14,16 @@ use corndogs_protocol::version;
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 19] = [
+const REQUIREMENTS: [Requirement; 20] = [
     (
         uses_stages,
         version::STAGES,
         "clear_steps, and changing tasks by stage, require cluster version 10; finish the upgrade of all nodes and retry",
+    ),
+    (
+        |kind| matches!(kind, Kind::SetQueue(set) if set.pause_state.is_some()),
+        version::STATE_PAUSES,
+        "pause_state requires cluster version 10; finish the upgrade of all nodes and retry",
     ),
     (
         uses_strict_cancel,

@@ -50,6 +50,9 @@ impl WorkerPool {
                 "" => counts.in_flight(queue),
                 state => counts.lane(queue, state).in_flight,
             };
+            if view.controls().is_state_paused(queue, &self.state) {
+                continue;
+            }
             let (fitting, _) = view.admissible(queue, &self.state);
             let here = fitting.soon.min(worker_capacity(view, queue));
             waiting += self.cap_by_limits(view, now, queue, here, &mut shared)?;
@@ -116,7 +119,8 @@ impl WorkerPool {
     fn oldest_age_ns(&self, view: &dyn View, now: Now) -> Result<u64, StoreError> {
         let now_ns = now.wall_ns.max(view.header().now.wall_ns);
         let mut since_ns = now_ns;
-        for queue in &self.queues {
+        let is_open = |queue: &&String| !view.controls().is_state_paused(queue, &self.state);
+        for queue in self.queues.iter().filter(is_open) {
             let mut looks = MAX_PRIORITIES;
             let is_unpaused = |task: &Task| view.controls().function_pause(task).is_none();
             let found = longest_wait::of_lane(view, (queue, &self.state), &mut looks, is_unpaused)?;

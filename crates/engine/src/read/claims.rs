@@ -23,7 +23,7 @@ fn may_claim(
     // The claim's log entry first processes everything that is due: pauses, delays and start deadlines.
     let pause_end = view.controls().next_pause_end();
     let ends_pause = pause_end.is_some_and(|at_ns| at_ns <= now.steady_ns);
-    if queue_limits::claims_left(view, queue, now) == 0 && !ends_pause {
+    if !queue_limits::allows_claim(view, queue, state, now) && !ends_pause {
         return Ok(false);
     }
     let lane = view.counts().lane(queue, state);
@@ -82,6 +82,13 @@ pub fn claimable(
     now: Now,
 ) -> Result<Claimable, StoreError> {
     let mut claims = queue_limits::claims_left(view, queue, now);
+    if view.controls().is_state_paused(queue, state) {
+        return Ok(Claimable {
+            tasks: 0,
+            claims: (claims < u64::MAX).then_some(claims),
+            next_claim_ns: None,
+        });
+    }
     let (fitting, changes_ns) = view.admissible(queue, state);
     let mut next_ns = queue_limits::next_claim_ns(view, queue, now);
     // The next log entry releases the capacity that is due by then.

@@ -258,7 +258,7 @@ impl<'a, V: View> Forecast<'a, V> {
             }
         }
         match next.filter(|_| !is_heir) {
-            Some(lane) if self.is_paused(&lane.0) => {}
+            Some(lane) if self.is_paused(&lane) => {}
             Some(lane) => *self.lanes.entry(lane).or_default() += 1,
             None if is_limited => self.take(&task.queue, &task.extras.group, -1),
             None => {}
@@ -269,7 +269,8 @@ impl<'a, V: View> Forecast<'a, V> {
     /// The stage that gets the capacity of a lease, and whether the task itself takes it there after its move.
     fn next_stage(&self, task: &Task, moved_to: Option<&str>) -> Result<(Name, bool)> {
         let mut firsts = Vec::new();
-        for state in self.awaited.get(&task.queue).into_iter().flatten() {
+        let awaited = self.awaited.get(&task.queue).into_iter().flatten();
+        for state in awaited.filter(|it| !self.view.controls().is_state_paused(&task.queue, it)) {
             let first = self.view.next_waiting(&task.queue, state, None)?;
             firsts.extend(first.map(|first| (first.claim_order(), state, false)));
             if moved_to == Some(state) {
@@ -302,7 +303,7 @@ impl<'a, V: View> Forecast<'a, V> {
                     left = left.min(queue_limits::claims_left(view, queue, self.now));
                 }
                 let taken = self.taken.get(&(queue.clone(), key.into())).unwrap_or(&0);
-                if left.saturating_add_signed(-taken) == 0 || self.is_paused(queue) {
+                if left.saturating_add_signed(-taken) == 0 || self.is_paused(&lane) {
                     return Ok(());
                 }
             }
@@ -318,9 +319,10 @@ impl<'a, V: View> Forecast<'a, V> {
         }
     }
 
-    fn is_paused(&self, queue: &str) -> bool {
-        let control = self.view.controls().get(queue);
-        control.is_some_and(|control| control.settings.is_paused)
+    fn is_paused(&self, (queue, state): &Lane) -> bool {
+        let controls = self.view.controls();
+        controls.get(queue).is_some_and(|it| it.settings.is_paused)
+            || controls.is_state_paused(queue, state)
     }
 }
 

@@ -33,8 +33,8 @@ const MAX_PAGE_SIZE: usize = 1000;
 ///
 /// A cause is the exception's type and location, if the worker reports them. Otherwise it is
 /// the text that similar errors have in common, with * in place of names, numbers, addresses and IDs. Causes
-/// are listed across all queues, most frequent first, with their task counts and the affected queues and metadata
-/// values. `corndogs dead requeue --cause TEXT` requeues the tasks of one cause.
+/// are listed across all queues, most frequent first, with their task counts and the affected queues, stages and
+/// metadata values. `corndogs dead requeue --cause TEXT` requeues the tasks of one cause.
 #[derive(Debug, Args)]
 pub struct ListCauses {
     /// Show only tasks in this queue [default: all].
@@ -276,7 +276,7 @@ fn aggregate_causes(causes: &[DeadCause]) -> ListCausesResponse {
         sum.queues.push(CauseInQueue {
             queue: one.queue.clone(),
             dead: one.tasks,
-            retried: 0,
+            ..CauseInQueue::default()
         });
         if one.last_time >= sum.last_time {
             sum.last_time = one.last_time;
@@ -326,6 +326,7 @@ fn format_cause(cause: &Cause) -> String {
     let whom = cause.values.iter().map(format_affected);
     let details: Vec<String> = [format_top_counts(queues, cause.queues.len() as i64), time]
         .into_iter()
+        .chain(format_stages(&cause.queues))
         .chain(whom)
         .chain(
             (cause.last_error != cause.cause && !cause.last_error.is_empty())
@@ -333,6 +334,26 @@ fn format_cause(cause: &Cause) -> String {
         )
         .collect();
     format!("{}: {text}\n", numbers.join(", ")) + &format_paragraph("  ", &details.join("; "))
+}
+
+/// As in `stage paid 12, packed 3`. Names the queue too, if there are several.
+fn format_stages(queues: &[CauseInQueue]) -> Option<String> {
+    let mut stages = Vec::new();
+    for queue in queues {
+        for one in &queue.stages {
+            let name = match queues.len() {
+                1 => escape_name(&one.stage),
+                _ => format!("{}/{}", escape_name(&queue.queue), escape_name(&one.stage)),
+            };
+            stages.push((name, one.dead + one.retried));
+        }
+    }
+    stages.sort_by_key(|(_, tasks)| Reverse(*tasks));
+    let count = i64::try_from(stages.len()).ok().filter(|it| *it > 0)?;
+    Some(format!(
+        "stage {}",
+        format_top_counts(stages.into_iter(), count)
+    ))
 }
 
 fn format_task_count(tasks: i64) -> String {

@@ -66,6 +66,10 @@ pub fn non_default_settings(settings: &QueueSettings) -> Vec<(&'static str, Stri
         let details = format_pause_details(paused.paused_until, &paused.reason);
         pairs.push(("paused_function", escape_name(&paused.function) + &details));
     }
+    for paused in &settings.paused_states {
+        let details = format_pause_details(paused.paused_until, &paused.reason);
+        pairs.push(("paused_state", escape_name(&paused.state) + &details));
+    }
     let weights = settings.weights.iter();
     let weights = weights.map(|(group, weight)| format!("{}={weight}", escape_name(group)));
     let order_by = settings.order_by.iter().map(|key| escape_name(key));

@@ -6,6 +6,8 @@ mod flags;
 mod get;
 mod legacy_rate_limit;
 mod list;
+mod pause;
+mod pause_target;
 mod purge;
 mod rate_limit;
 mod retention;
@@ -23,8 +25,8 @@ verbs! {
         List(list::ListQueues),
         Get(get::GetQueue),
         Set(Box<settings::SetQueue>),
-        Pause(settings::PauseQueue),
-        Resume(settings::ResumeQueue),
+        Pause(pause::PauseQueue),
+        Resume(pause::ResumeQueue),
         Purge(Box<purge::PurgeQueue>),
         Delete(Box<purge::DeleteQueue>),
         Names(counts::GetQueues),

@@ -1,28 +1,25 @@
 //! Commands that change the settings of a queue.
 
 use clap::Args;
-use clap::builder::NonEmptyStringValueParser;
 use corndogs_console::CommandError;
-use corndogs_console::escape::escape_name;
 use corndogs_console::notice::print_note;
 use corndogs_protocol::queue_settings::SCALARS;
 use serde::Serialize;
 
 use super::display::{format_settings, setting_key};
 use super::flags::SettingFlags;
+use super::pause_target::PauseTarget;
 use super::{legacy_rate_limit, rate_limit, retention};
 use crate::cli::commands::limit::add_key_hint;
 use crate::cli::connection::client::{MutationFlags, TaskService, unsupported_flag};
-use crate::cli::connection::unknown_function;
 use crate::cli::connection::unknown_queue;
-use crate::cli::flags::amounts::parse_pause_duration;
 use crate::cli::flags::confirmation::ConfirmationFlag;
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::name_hints;
 use crate::cli::output::text_format::format_section;
 use crate::proto::v1alpha1::{
-    GetQueueRequest, GetQueueResponse, Limit, PauseFunction, QueueSettings, RateLimit,
-    RetryBackoff, SetQueueRequest,
+    GetQueueRequest, GetQueueResponse, Limit, QueueSettings, RateLimit, RetryBackoff,
+    SetQueueRequest,
 };
 use crate::version;
 
@@ -94,8 +91,8 @@ pub async fn reset_settings(
         setting.request.set(&mut request, Some(0));
     }
     client.mutate(request, TaskService::set_queue).await?;
-    for paused in &old.paused_functions {
-        let request = resume_request(queue.clone(), Some(paused.function.clone()));
+    for part in PauseTarget::paused_parts(&old) {
+        let request = part.resume_request(queue.clone());
         client.mutate(request, TaskService::set_queue).await?;
     }
     if !current.accepts_rate_limit {
@@ -103,101 +100,6 @@ pub async fn reset_settings(
         legacy_rate_limit::apply(client, &queue, RateLimit::default(), saved).await?;
     }
     Ok(old)
-}
-
-/// Pause a queue, or one of its functions
-///
-/// Workers receive no tasks from the queue until it is resumed. Submits are still accepted, and tasks in flight continue.
-#[derive(Debug, Args)]
-pub struct PauseQueue {
-    /// The queue's name.
-    queue: String,
-    /// Pause only the tasks of this function.
-    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
-    function: Option<String>,
-    /// Resume automatically after this time: seconds, or a duration such as 10m [default: never].
-    #[arg(long = "for", value_name = "DURATION", value_parser = parse_pause_duration)]
-    length: Option<i64>,
-    /// The reason for the pause, which `task get` and the dashboard show.
-    #[arg(long, value_name = "TEXT")]
-    reason: Option<String>,
-    #[command(flatten)]
-    client: MutationFlags,
-}
-
-/// Resume a paused queue or function
-#[derive(Debug, Args)]
-pub struct ResumeQueue {
-    /// The queue's name.
-    queue: String,
-    /// Resume this function instead of the queue. The two pauses are independent.
-    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
-    function: Option<String>,
-    #[command(flatten)]
-    client: MutationFlags,
-}
-
-impl PauseQueue {
-    pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        let (queue, pause_for) = (self.queue, self.length.unwrap_or_default());
-        if let Some(function) = &self.function {
-            unknown_function::warn_if_unknown(&self.client.client, &queue, function).await;
-        }
-        let request = match self.function {
-            Some(function) => SetQueueRequest {
-                queue,
-                pause_function: Some(PauseFunction {
-                    function,
-                    paused: true,
-                    pause_for,
-                    reason: self.reason.unwrap_or_default(),
-                }),
-                ..SetQueueRequest::default()
-            },
-            None => SetQueueRequest {
-                queue,
-                paused: Some(true),
-                pause_for,
-                pause_reason: self.reason,
-                ..SetQueueRequest::default()
-            },
-        };
-        update_settings(request, &[], &self.client).await
-    }
-}
-
-impl ResumeQueue {
-    pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        if let Some(function) = &self.function {
-            let settings = get_queue(&self.client, &self.queue).await?.settings;
-            if !is_paused(settings.as_ref(), function) {
-                print_note(&format!(
-                    "the function {} is not paused",
-                    escape_name(function)
-                ));
-            }
-        }
-        update_settings(resume_request(self.queue, self.function), &[], &self.client).await
-    }
-}
-
-fn resume_request(queue: String, function: Option<String>) -> SetQueueRequest {
-    SetQueueRequest {
-        queue,
-        paused: function.is_none().then_some(false),
-        pause_function: function.map(|function| PauseFunction {
-            function,
-            ..PauseFunction::default()
-        }),
-        ..SetQueueRequest::default()
-    }
-}
-
-fn is_paused(settings: Option<&QueueSettings>, function: &str) -> bool {
-    let mut paused = settings
-        .iter()
-        .flat_map(|settings| &settings.paused_functions);
-    paused.any(|one| one.function == function)
 }
 
 #[derive(Serialize)]
@@ -208,7 +110,10 @@ struct SavedSettings<'a> {
     limits: &'a [Limit],
 }
 
-async fn get_queue(client: &MutationFlags, queue: &str) -> Result<GetQueueResponse, CommandError> {
+pub async fn get_queue(
+    client: &MutationFlags,
+    queue: &str,
+) -> Result<GetQueueResponse, CommandError> {
     let request = GetQueueRequest {
         queue: queue.to_owned(),
         ..GetQueueRequest::default()
@@ -232,7 +137,7 @@ async fn update_with_rate_limit(
     update_settings(request, limit.as_slice(), client).await
 }
 
-async fn update_settings(
+pub async fn update_settings(
     request: SetQueueRequest,
     limits: &[Limit],
     client: &MutationFlags,
@@ -265,12 +170,10 @@ pub fn check_saved(
     request: &SetQueueRequest,
     saved: Option<&QueueSettings>,
 ) -> Result<(), CommandError> {
-    if request
-        .pause_function
-        .iter()
-        .any(|pause| pause.paused && !is_paused(saved, &pause.function))
-    {
-        return Err(unsupported_flag("--function"));
+    for part in PauseTarget::requested_parts(request) {
+        if !part.is_paused(saved) {
+            return Err(unsupported_flag(&format!("--{}", part.noun())));
+        }
     }
     for setting in SCALARS
         .iter()

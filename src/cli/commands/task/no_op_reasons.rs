@@ -139,6 +139,9 @@ async fn explain_unclaimable_queue(
         for paused in &settings.paused_functions {
             held += &format!("; the function {} is paused", escape_name(&paused.function));
         }
+        for paused in &settings.paused_states {
+            held += &format!("; the state {} is paused", escape_name(&paused.state));
+        }
         if settings.max_in_flight_per_group != 0 {
             let most = settings.max_in_flight_per_group;
             held +=

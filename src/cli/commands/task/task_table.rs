@@ -9,6 +9,7 @@ use crate::cli::output::terminal::is_terminal;
 use crate::cli::output::text_format::{format_payload, format_run_time};
 use crate::clock;
 use crate::proto::v1alpha1::{ListedTask, Task};
+use crate::store::rows::is_custom_state;
 
 /// Metadata that has its own column, or is not meant for people.
 const HIDDEN_KEYS: [&str; 4] = [FUNCTION_KEY, "traceparent", "tracestate", "corndogs.tick"];
@@ -37,8 +38,29 @@ pub fn format_tasks(tasks: &[ListedTask], with_payload: bool) -> String {
     titles.extend(with_payload.then(|| "payload".to_owned()));
     let mut rows = vec![titles];
     rows.extend(tasks.iter().filter_map(|one| task_row(one, with_payload)));
+    // Scripts rely on the positions of the released columns.
+    insert_stages(
+        &mut rows,
+        if is_terminal() { 4 } else { columns.len() },
+        tasks,
+    );
     remove_empty_columns(&mut rows, &columns[2..]);
     format_table(&rows)
+}
+
+/// Adds the column `stage`, if a task's state doesn't show its custom stage.
+fn insert_stages(rows: &mut [Vec<String>], at: usize, tasks: &[ListedTask]) {
+    let tasks = tasks.iter().filter_map(|listed| listed.task.as_ref());
+    let is_hidden = |task: &Task| {
+        !task.stage.is_empty() && is_custom_state(&task.stage) && task.stage != task.current_state
+    };
+    if tasks.clone().any(is_hidden) {
+        let stages = tasks.map(|task| escape_name(&task.stage));
+        let cells = header_row(&["stage"]).into_iter().chain(stages);
+        for (row, cell) in rows.iter_mut().zip(cells) {
+            row.insert(at, cell);
+        }
+    }
 }
 
 fn task_row(listed: &ListedTask, with_payload: bool) -> Option<Vec<String>> {

@@ -247,7 +247,7 @@ fn rivals<'a>(view: &'a (impl View + ?Sized), now: Now, task: &Task) -> Result<V
         for queue in queues_of(view, limit) {
             let (theirs, share) = usage(view, limit, queue)?;
             if theirs < ours
-                && queue_limits::claims_left(view, queue, now) > 0
+                && queue_limits::allows_claim(view, queue, &task.current_state, now)
                 && let Some(first) = view.first_ready(queue, &task.current_state)?
                 && first.priority >= task.priority
                 && !leaves(limit.cost_of(first.costs()))?

@@ -9,6 +9,7 @@ pub(crate) mod grouping;
 pub(super) mod ordering;
 pub(crate) mod oversized;
 pub(super) mod paid_costs;
+mod partial_pauses;
 pub(super) mod pause_limit;
 pub mod paused_functions;
 pub mod queue_limits;

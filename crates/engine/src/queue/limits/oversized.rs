@@ -43,7 +43,7 @@ pub(crate) fn movable(
     let applies = (limits.any(|limit| !limit.kept.unit.is_empty())
         || view.controls().pauses_functions(queue))
         && view.has(version::OVERSIZED_TASKS_YIELD)
-        && queue_limits::claims_left(view, queue, now) > 0;
+        && queue_limits::allows_claim(view, queue, state, now);
     match applies {
         true => view.oversized_heads(queue, state, OversizedHeads::Movable),
         false => Ok(Vec::new()),

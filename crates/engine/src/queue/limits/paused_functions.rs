@@ -6,45 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use super::pause_limit;
-use crate::now::Now;
-use crate::proto::durable::{FunctionPause, PauseFunction, QueueSettings};
-use crate::queue::Rejection;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::store::rows::{DEAD, group_key};
 use crate::store::{StoreError, View};
 
-const MAX_PER_QUEUE: usize = 100;
 /// How many lanes of an ordered queue are examined for a count.
 const MAX_EXAMINED: usize = 1000;
-
-pub(super) fn apply(
-    settings: &mut QueueSettings,
-    now: Now,
-    request: PauseFunction,
-) -> Result<(), Rejection> {
-    let pauses = &mut settings.paused_functions;
-    let earlier = pauses.remove(&request.function);
-    if !request.is_paused {
-        return Ok(());
-    }
-    if pauses.len() >= MAX_PER_QUEUE {
-        return Err(Rejection::TooManyLimits {
-            what: "paused functions per queue".into(),
-            limit: MAX_PER_QUEUE as u64,
-        });
-    }
-    let mut pause = earlier.unwrap_or(FunctionPause {
-        since_ns: now.wall_ns,
-        ..FunctionPause::default()
-    });
-    pause.until_ns = pause_limit::new_pause(now, request.pause_s, "").map_or(0, |it| it.until_ns);
-    if !request.reason.is_empty() {
-        pause.reason = request.reason;
-    }
-    pauses.insert(request.function, pause);
-    Ok(())
-}
 
 /// The number of waiting tasks that each paused function of a queue blocks. This is a lower bound, because a task from
 /// before the pause counts only once a claim has passed it.

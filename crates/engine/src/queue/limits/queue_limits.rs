@@ -28,6 +28,16 @@ pub fn claims_left(view: &(impl View + ?Sized), queue: &str, now: Now) -> u64 {
     }
 }
 
+/// Whether a queue's settings allow a claim from one of its states now.
+pub(crate) fn allows_claim(
+    view: &(impl View + ?Sized),
+    queue: &str,
+    state: &str,
+    now: Now,
+) -> bool {
+    claims_left(view, queue, now) > 0 && !view.controls().is_state_paused(queue, state)
+}
+
 /// Whether a queue has limits without a key.
 pub(crate) fn has_keyless_limits(view: &(impl View + ?Sized), queue: &str) -> bool {
     let mut limits = view.controls().limits().for_queue(queue);

@@ -7,7 +7,7 @@ use corndogs_protocol::queue_settings::SCALARS;
 use prost::Message;
 
 use super::set_limit::check_settings;
-use super::{pause_limit, paused_functions, rate_limit};
+use super::{partial_pauses, pause_limit, rate_limit};
 use crate::now::Now;
 use crate::proto::durable::{QueueSettings, Regrouping, SetQueue};
 use crate::queue::base::document;
@@ -33,13 +33,11 @@ pub(crate) fn step(view: &impl View, now: Now, mut set: SetQueue) -> Result<Step
     let queue = set.queue.clone();
     let before = before.cloned().unwrap_or_default();
     let rate = rate_limit::take_request(view, &before, &mut set);
-    let pause = set.pause_function.take();
-    let mut after = merge_settings(before.clone(), now, strip_unsupported_fields(view, set));
-    if let Some(pause) = pause.filter(|_| view.has(version::FUNCTION_PAUSES))
-        && let Err(rejection) = paused_functions::apply(&mut after, now, pause)
-    {
+    let mut after = before.clone();
+    if let Err(rejection) = partial_pauses::apply(view, now, &mut after, &set) {
         return Ok(reject(rejection));
     }
+    let after = merge_settings(after, now, strip_unsupported_fields(view, set));
     let after = match check_grouping(view, &queue, &before, after) {
         Ok(after) => after,
         Err(refusal) => return Ok(reject(refusal)),
@@ -119,15 +117,15 @@ pub(crate) fn regroup_by_run(view: &impl View) -> Vec<Change> {
     changes.collect()
 }
 
-/// Returns the changes that resume queues and functions whose pause has expired.
+/// Returns the changes that resume queues, functions and states whose pause has expired.
 pub(crate) fn resume_due(view: &impl View, now: Now) -> Vec<Change> {
     let due = view.controls().expired_pauses(now.steady_ns);
     let changes = due.filter_map(|queue| {
         let mut settings = view.controls().get(queue)?.settings.clone();
         let has_expired = |until_ns: i64| (1..=now.steady_ns).contains(&until_ns);
-        settings
-            .paused_functions
-            .retain(|_, pause| !has_expired(pause.until_ns));
+        for pauses in [&mut settings.paused_functions, &mut settings.paused_states] {
+            pauses.retain(|_, pause| !has_expired(pause.until_ns));
+        }
         if has_expired(settings.paused_until_ns) {
             settings = without_pause(settings);
         }
@@ -164,7 +162,8 @@ pub(crate) fn shift_timestamps(view: &impl View, earlier: impl Fn(&mut i64)) -> 
     let changes = queues.filter_map(|(queue, control)| {
         let mut settings = control.settings.clone();
         earlier(&mut settings.paused_since_ns);
-        for pause in settings.paused_functions.values_mut() {
+        let functions = settings.paused_functions.values_mut();
+        for pause in functions.chain(settings.paused_states.values_mut()) {
             earlier(&mut pause.since_ns);
         }
         let is_same = settings == control.settings;

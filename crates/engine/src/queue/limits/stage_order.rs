@@ -2,7 +2,8 @@
 //!
 //! A worker's next claim usually follows the end of its task in the same log entry, so it would always take the capacity
 //! that this frees. A claim therefore names its rivals, the other states that have waiting claims, and leaves them the
-//! capacity that their earlier tasks need. The leader then wakes those claims. A state without workers is never a rival.
+//! capacity that their earlier tasks need. The leader then wakes those claims. A state that is paused or has no
+//! workers is never a rival.
 
 use super::queue_limits;
 use crate::now::Now;
@@ -30,6 +31,7 @@ pub fn must_yield(
     for state in states
         .iter()
         .filter(|state| ***state != *task.current_state)
+        .filter(|state| !view.controls().is_state_paused(&task.queue, state))
     {
         let first = view.first_ready(&task.queue, state)?;
         if let Some(first) = first.filter(|first| first.claim_order() < task.claim_order()) {

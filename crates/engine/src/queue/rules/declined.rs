@@ -164,7 +164,7 @@ pub(crate) fn find_for(
         Ok(first.map(|(place, _)| declined_class(place.at_ns)))
     };
     let mut next = next_class(0)?;
-    if next.is_none() || queue_limits::claims_left(view, queue, now) == 0 {
+    if next.is_none() || !queue_limits::allows_claim(view, queue, state, now) {
         return Ok(None);
     }
 

@@ -149,7 +149,7 @@ pub(crate) fn next_claimable_in(
     queue: &str,
     state: &str,
 ) -> Result<Option<Arc<Task>>, StoreError> {
-    if queue_limits::claims_left(view, queue, now) == 0 {
+    if !queue_limits::allows_claim(view, queue, state, now) {
         return Ok(None);
     }
     let first = view.first_ready(queue, state)?;

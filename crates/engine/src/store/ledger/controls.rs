@@ -8,7 +8,7 @@ use prost::Message;
 use super::documents::Documents;
 use super::holds::Holds;
 use super::keyed_limits::{Limit, LimitChange, Limits};
-use crate::proto::durable::{FunctionPause, Hold, Pace, QueueSettings};
+use crate::proto::durable::{Hold, Pace, PartialPause, QueueSettings};
 use crate::store::error::{Result, StoreError};
 use crate::store::reserved::{HOLDS, LIMITS, PACES, SETTINGS};
 use crate::store::rows::{DocumentKey, Name, Task, group_key};
@@ -80,7 +80,7 @@ pub struct Controls {
     queues: BTreeMap<Name, QueueControl>,
     /// The queues whose tasks are being moved to other groups.
     regrouping: BTreeSet<Name>,
-    /// The steady time at which each queue's next pause expires, its own or a function's.
+    /// The steady time at which each queue's next pause expires, its own or that of a function or state.
     pauses: BTreeSet<(i64, Name)>,
     /// The queues with fair scheduling.
     fair: BTreeSet<Name>,
@@ -153,7 +153,7 @@ impl Controls {
     }
 
     /// The pause of a task's function in its queue.
-    pub fn function_pause(&self, task: &Task) -> Option<&FunctionPause> {
+    pub fn function_pause(&self, task: &Task) -> Option<&PartialPause> {
         let pauses = &self.get(&task.queue)?.settings.paused_functions;
         pauses.get(task.extras.function()?)
     }
@@ -162,6 +162,12 @@ impl Controls {
     pub fn is_function_paused(&self, queue: &str, function: &str) -> bool {
         let control = self.get(queue);
         control.is_some_and(|control| control.settings.paused_functions.contains_key(function))
+    }
+
+    /// Whether one state of a queue is paused. This is independent of a pause of the whole queue.
+    pub fn is_state_paused(&self, queue: &str, state: &str) -> bool {
+        let control = self.get(queue);
+        control.is_some_and(|control| control.settings.paused_states.contains_key(state))
     }
 
     /// The handlers that have outlived their attempts.
@@ -348,6 +354,7 @@ fn first_pause_end(settings: &QueueSettings) -> i64 {
     let ends = settings
         .paused_functions
         .values()
+        .chain(settings.paused_states.values())
         .map(|pause| pause.until_ns);
     let ends = ends.chain([settings.paused_until_ns]);
     ends.filter(|until_ns| *until_ns > 0).min().unwrap_or(0)

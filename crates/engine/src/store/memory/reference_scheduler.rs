@@ -45,6 +45,7 @@ pub fn first_at_key(store: &MemoryStore, limit: &Limit, key: &str) -> Result<Opt
     for (queue, counts) in store.counts().queues().iter() {
         let rules = Rules { store, queue };
         let states = counts.states.iter().filter(|(state, _)| ***state != *DEAD);
+        let states = states.filter(|(state, _)| !store.controls().is_state_paused(queue, state));
         for (state, _) in states.filter(|_| limit.covers(queue)) {
             let tasks = unexpired(store, queue, state).filter(|task| has_key_prefix(task, key));
             let (here, inside) = partition_by_key(key, &tasks.collect::<Vec<_>>());

@@ -19,6 +19,8 @@ pub struct FailedTask {
     pub queue: Name,
     /// Its state.
     pub state: Name,
+    /// Its stage.
+    pub stage: Name,
     /// Whether it gets no further attempt.
     pub is_dead: bool,
     /// When it changed last, nanoseconds since 1970.
@@ -52,6 +54,7 @@ impl FailedTask {
             uuid: task.uuid,
             queue: task.queue.clone(),
             state: task.current_state.clone(),
+            stage: task.stage().clone(),
             is_dead: task.is_dead(),
             update_time_ns: task.update_time_ns,
             declined_for_ns: (extras.declined.as_ref())

@@ -320,6 +320,7 @@ impl View for StoreState {
         let mut first: Option<Arc<Task>> = None;
         for (queue, counts) in self.counts().queues().iter() {
             let states = counts.states.iter().filter(|(state, _)| ***state != *DEAD);
+            let states = states.filter(|(state, _)| !self.controls().is_state_paused(queue, state));
             for (state, _) in states.filter(|_| limit.covers(queue)) {
                 let found = self.first_ready(queue, state)?;
                 first = first

@@ -66,7 +66,10 @@ pub async fn get_status(
         restored_from: node.restored_from().map(backups::restore_point_to_proto),
     };
     status.clock_trouble = describe_skew(&status.nodes, leader);
-    status.outlook = status_messages::describe_availability(&status);
+    status.outlook = match node.is_former_member() {
+        true => status_messages::describe_former_member(group.id.id()),
+        false => status_messages::describe_availability(&status),
+    };
     status.is_restart_safe = status_messages::is_restart_safe(&status);
     // A leader that only the other nodes know belongs to a later term.
     status.leader = known_leader.unwrap_or(0);

@@ -189,12 +189,14 @@ fn describe_record(record: &AuditRecord) -> Option<(&'static str, Option<String>
         "SetQueue" => {
             let request = request();
             let queue = named(&request, "queue")?;
-            let pause = request.get("pause_function").unwrap_or(&request);
-            let function = named(pause, "function").map(|name| format!("function {name} "));
-            let function = function.unwrap_or_default();
+            let partial = ["function", "state"].into_iter().find_map(|kind| {
+                let pause = request.get(format!("pause_{kind}"))?;
+                Some((pause, format!("{kind} {} ", named(pause, kind)?)))
+            });
+            let (pause, part) = partial.unwrap_or((&request, String::new()));
             let (kind, what) = match pause["paused"].as_bool() {
-                Some(true) => ("pause", format!("{function}paused")),
-                Some(false) => ("pause", format!("{function}resumed")),
+                Some(true) => ("pause", format!("{part}paused")),
+                Some(false) => ("pause", format!("{part}resumed")),
                 None => ("settings", format_fields(&request, &previous, &["queue"])),
             };
             let text = format!("{queue}: {what}");

@@ -22,8 +22,8 @@ use crate::api::wire::status::to_status;
 use crate::clock;
 use crate::diagnostics::failure_counts::{self, CauseGroup, FailureTable, MetadataCounts};
 use crate::proto::v1alpha1::{
-    Cause, CauseInQueue, CauseValues, ListCausesRequest, ListCausesResponse, ListTasksRequest,
-    TaskFilter, ValueCount,
+    Cause, CauseInQueue, CauseInStage, CauseValues, ListCausesRequest, ListCausesResponse,
+    ListTasksRequest, TaskFilter, ValueCount,
 };
 use crate::queue::BulkProgress;
 use crate::read::list::{Order, Scope, Search};
@@ -34,6 +34,8 @@ const METHOD: &str = "ListCauses";
 const DEFAULT_CAUSES: usize = 100;
 /// The maximum number of queues listed per cause.
 const MAX_QUEUES: usize = 100;
+/// The maximum number of stages listed per cause and queue.
+const MAX_STAGES: usize = 20;
 /// The maximum number of values listed per metadata key.
 const MAX_VALUES: usize = 5;
 /// How long a call with filters scans tasks, and how many it reads per acquisition of the store lock.
@@ -236,6 +238,7 @@ pub(crate) fn cause_to_proto<'a>(
                 queue: queue.to_string(),
                 dead: saturating_i64(group.dead),
                 retried: saturating_i64(retried),
+                stages: top_stages(group, only_dead),
             });
         }
         sum.dead += saturating_i64(group.dead);
@@ -255,6 +258,23 @@ pub(crate) fn cause_to_proto<'a>(
     sum.queues.truncate(MAX_QUEUES);
     sum.values = top_values(&all, (sum.dead + sum.retried).unsigned_abs());
     sum
+}
+
+fn top_stages(group: &CauseGroup, only_dead: bool) -> Vec<CauseInStage> {
+    let stages = group.stages().into_iter();
+    let stages = stages.map(|(stage, dead, retried)| CauseInStage {
+        stage: stage.to_owned(),
+        dead: saturating_i64(dead),
+        retried: if only_dead {
+            0
+        } else {
+            saturating_i64(retried)
+        },
+    });
+    let mut stages: Vec<_> = stages.filter(|it| it.dead + it.retried > 0).collect();
+    stages.sort_by_key(|it| Reverse(it.dead + it.retried));
+    stages.truncate(MAX_STAGES);
+    stages
 }
 
 /// The most common metadata values, starting with the keys that have the fewest values. Keys that merely identify

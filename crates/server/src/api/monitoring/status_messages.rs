@@ -74,6 +74,13 @@ pub fn describe_availability(status: &StatusResponse) -> String {
     describe_quorum(status) + &reasons.collect::<String>()
 }
 
+/// Replaces [`describe_availability`] on a node that was removed or replaced, whose view of the cluster is outdated.
+pub fn describe_former_member(id: u64) -> String {
+    format!(
+        "Node {id} was removed from its cluster. Stop it, and ask a member for the cluster's status."
+    )
+}
+
 fn cannot_commit(status: &StatusResponse) -> bool {
     let mut nodes = status.nodes.iter();
     nodes.any(|node| node.id == status.leader && node.cannot_commit)
@@ -98,7 +105,7 @@ fn describe_quorum(status: &StatusResponse) -> String {
     let reasons = reasons.join(" and ");
     match (spare, unreachable.len(), responding) {
         (None, ..) => format!("{who} The cluster has no quorum: reads and writes are unavailable until a majority of nodes is reachable."),
-        _ if status.leader == 0 => "The cluster has no leader: an election is in progress, or the nodes cannot reach each other.".to_owned(),
+        _ if status.leader == 0 => describe_unknown_leader(status),
         _ if cannot_commit(status) => format!("{who} Writes are unavailable: the leader cannot commit, because no majority of the nodes is storing its log entries; {reasons}.").trim_start().to_owned(),
         (_, 1.., _) if !impaired.is_empty() => format!("{who} In addition, {reasons}, so do not restart any other node."),
         (Some(0), 1.., _) => format!("{who} The cluster is available, but cannot tolerate another node failure."),
@@ -109,6 +116,13 @@ fn describe_quorum(status: &StatusResponse) -> String {
         (Some(0), ..) => "Both nodes are reachable, and both are required for a quorum: reads and writes are unavailable while either restarts.".to_owned(),
         (_, _, nodes) if impaired.is_empty() => format!("All {nodes} nodes are reachable; any one may be restarted."),
         (_, _, nodes) => format!("All {nodes} nodes are reachable; {reasons}, so do not restart any other node."),
+    }
+}
+
+fn describe_unknown_leader(status: &StatusResponse) -> String {
+    match status.nodes.iter().find(|node| node.role == "leader") {
+        Some(Node { id, .. }) => format!("Node {id} reports that it is the leader, but the responding node knows no leader: it may have been removed or cut off. Ask another node for the status."),
+        None => "The cluster has no leader: an election is in progress, or the nodes cannot reach each other.".to_owned(),
     }
 }
 
@@ -298,6 +312,11 @@ mod tests {
                 "fff",
                 0,
                 "The cluster has no leader: an election is in progress, or the nodes cannot reach each other.",
+            ),
+            (
+                "lff",
+                0,
+                "Node 1 reports that it is the leader, but the responding node knows no leader: it may have been removed or cut off. Ask another node for the status.",
             ),
             (
                 "l",

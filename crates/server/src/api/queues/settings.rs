@@ -126,6 +126,7 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
         order_by: parse_order_by(request.order_by)?,
         rate_limit: request.rate_limit.map(parse_rate).transpose()?,
         pause_function: request.pause_function.map(parse_pause).transpose()?,
+        pause_state: request.pause_state.map(parse_state_pause).transpose()?,
         ..scalars
     })
 }
@@ -141,10 +142,7 @@ fn validate_pause_for(field: &str, seconds: i64, is_paused: bool) -> CheckResult
 }
 
 fn parse_pause(pause: api::PauseFunction) -> CheckResult<durable::PauseFunction> {
-    if pause.function.is_empty() {
-        return invalid("pause_function.function", "must not be empty");
-    }
-    validate::name("pause_function.function", &pause.function)?;
+    validate_required_name("pause_function.function", &pause.function)?;
     validate::name("pause_function.reason", &pause.reason)?;
     validate_pause_for("pause_function.pause_for", pause.pause_for, pause.paused)?;
     Ok(durable::PauseFunction {
@@ -153,6 +151,25 @@ fn parse_pause(pause: api::PauseFunction) -> CheckResult<durable::PauseFunction>
         pause_s: pause.pause_for,
         reason: pause.reason,
     })
+}
+
+fn parse_state_pause(pause: api::PauseState) -> CheckResult<durable::PauseState> {
+    validate_required_name("pause_state.state", &pause.state)?;
+    validate::name("pause_state.reason", &pause.reason)?;
+    validate_pause_for("pause_state.pause_for", pause.pause_for, pause.paused)?;
+    Ok(durable::PauseState {
+        state: pause.state,
+        is_paused: pause.paused,
+        pause_s: pause.pause_for,
+        reason: pause.reason,
+    })
+}
+
+fn validate_required_name(field: &str, name: &str) -> CheckResult {
+    match name.is_empty() {
+        true => invalid(field, "must not be empty"),
+        false => validate::name(field, name),
+    }
 }
 
 fn parse_rate(api::RateLimit { amount, per }: api::RateLimit) -> CheckResult<durable::RateLimit> {
@@ -262,6 +279,13 @@ pub(crate) fn settings_to_proto(
         paused_until: pause_end(pause.until_ns),
         reason: pause.reason.clone(),
     });
+    let states = kept.paused_states.iter();
+    let states = states.map(|(state, pause)| api::PausedState {
+        state: state.clone(),
+        since: pause.since_ns,
+        paused_until: pause_end(pause.until_ns),
+        reason: pause.reason.clone(),
+    });
     let mut scalars = api::QueueSettings::default();
     for setting in SCALARS {
         setting.response.set(&mut scalars, setting.stored.get(kept));
@@ -277,6 +301,7 @@ pub(crate) fn settings_to_proto(
         order_by: kept.order_by.clone(),
         paused_until: pause_end(kept.paused_until_ns),
         paused_functions: functions.collect(),
+        paused_states: states.collect(),
         pause_reason: kept.pause_reason.clone(),
         rate_limit: rate_to_proto(rate),
         ..scalars

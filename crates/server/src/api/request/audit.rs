@@ -422,8 +422,10 @@ pub fn summarize_settings_request(request: &impl Serialize) -> String {
         for value in fields.values_mut().filter(|value| value.is_object()) {
             *value = strip_defaults(value.take()).unwrap_or_default();
         }
-        if let Some(Value::Object(pause)) = fields.get_mut("pause_function") {
-            pause.entry("paused").or_insert(false.into());
+        for field in ["pause_function", "pause_state"] {
+            if let Some(Value::Object(pause)) = fields.get_mut(field) {
+                pause.entry("paused").or_insert(false.into());
+            }
         }
     }
     value.to_string()

@@ -128,6 +128,11 @@ fn claim_reasons(
             .iter()
             .filter_map(|it| function_pause(task, facts, it)),
     );
+    let mut states = settings.paused_states.iter();
+    if let Some(it) = states.find(|it| *it.state == *task.current_state) {
+        let subject = format!("its state {}", it.state);
+        reasons.push(pause("state_paused", &subject, &it.reason, it.paused_until));
+    }
     for name in &facts.limits {
         reasons.extend(match *name {
             "order_by" => Some(order_reason(view, task, &settings, caller)?),

@@ -46,6 +46,7 @@ impl CauseCache {
 pub struct FailureEntry {
     pub uuid: Uuid,
     pub queue: Name,
+    pub stage: Name,
     /// The cause extracted from the last error; `None` if the task is neither dead nor being retried.
     pub cause: Option<Name>,
     pub is_dead: bool,
@@ -112,6 +113,7 @@ impl FailureEntry {
             uuid: task.uuid,
             is_dead: task.is_dead,
             queue: task.queue,
+            stage: task.stage,
             extras: task.extras,
         }
     }

@@ -9,6 +9,7 @@ mod metadata_counts;
 mod minute_counts;
 mod orphaned_tasks;
 mod repeats;
+mod stage_counts;
 mod table;
 
 use std::sync::{Arc, Weak};

@@ -8,6 +8,7 @@ use super::entry::FailureEntry;
 use super::metadata_counts::MetadataCounts;
 use super::minute_counts::MinuteCounts;
 use super::repeats::RepeatedFailures;
+use super::stage_counts::StageCounts;
 use crate::store::rows::Name;
 
 /// The maximum number of cause and queue pairs. Once it is reached, new causes are counted together until the next
@@ -78,6 +79,7 @@ pub struct CauseGroup {
     pub last_uuid: Uuid,
     /// The tasks' metadata values, which show whom the cause affects.
     pub values: MetadataCounts,
+    stages: StageCounts,
     minutes: MinuteCounts,
     /// The latest series of failures. Operators still need to know who was affected after the tasks have finished.
     pub series: FailureSeries,
@@ -161,6 +163,7 @@ impl FailureTable {
                 false => group.retried += 1,
             }
             group.values.add(task);
+            group.stages.change(task, 1);
             group.requested += u64::from(task.is_requested);
             group.persistent += u64::from(task.is_persistent);
         }
@@ -188,6 +191,7 @@ impl FailureTable {
                 false => group.retried = group.retried.saturating_sub(1),
             }
             group.values.remove(task);
+            group.stages.change(task, -1);
             group.requested = group.requested.saturating_sub(task.is_requested.into());
             group.persistent = group.persistent.saturating_sub(task.is_persistent.into());
         }
@@ -279,6 +283,11 @@ impl FailureTable {
 }
 
 impl CauseGroup {
+    /// Each stage with its dead and retried tasks; empty if all are in the default stage.
+    pub fn stages(&self) -> Vec<(&str, u64, u64)> {
+        self.stages.with_default(self.dead, self.retried)
+    }
+
     /// The number of live tasks with this cause.
     pub fn task_count(&self) -> u64 {
         self.dead + self.retried

@@ -4,7 +4,9 @@ use super::operations::{self, QUEUES};
 use super::rng::SeededRng;
 use super::scenario::{Scenario, names, quota};
 use crate::proto::durable::command::Kind;
-use crate::proto::durable::{Bulk, Change, Filter, LogEntry, PauseFunction, SetQueue, bulk};
+use crate::proto::durable::{
+    Bulk, Change, Filter, LogEntry, PauseFunction, PauseState, SetQueue, bulk,
+};
 use crate::queue::limits::paused_functions;
 use crate::queue::tests::command;
 use crate::queue::{Outcome, Rejection, apply};
@@ -135,6 +137,33 @@ fn paused_tasks_need_no_workers_whatever_their_age() {
     };
     let state = scenario.both.store().lock();
     assert_eq!(pool.desired_workers(&*state, scenario.both.now).unwrap(), 2);
+}
+
+#[test]
+fn paused_state_needs_no_workers() {
+    let mut scenario = Scenario::new("");
+    submit(&mut scenario, 10, "f", "", 0);
+    let pool = WorkerPool {
+        queues: names("a"),
+        state: "submitted".into(),
+        jobs: 1,
+        tasks_per_worker: 1,
+        ..WorkerPool::default()
+    };
+    for (is_paused, workers) in [(true, 0), (false, 10)] {
+        scenario.both.apply(Kind::SetQueue(SetQueue {
+            queue: "a".into(),
+            pause_state: Some(PauseState {
+                state: "submitted".into(),
+                is_paused,
+                ..PauseState::default()
+            }),
+            ..SetQueue::default()
+        }));
+        let state = scenario.both.store().lock();
+        let desired = pool.desired_workers(&*state, scenario.both.now).unwrap();
+        assert_eq!(desired, workers);
+    }
 }
 
 #[test]

@@ -67,6 +67,7 @@ fn script_key(setting: &Scalar) -> &'static str {
 pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
     let queue = args.take_key("queue").unwrap_or("default").into();
     let pause_function = read_function_pause(args)?;
+    let pause_state = read_state_pause(args)?;
     let default_backoff = args.take_key("backoff").map(read_backoff).transpose()?;
     let mut scalars = durable::SetQueue::default();
     for setting in SCALARS {
@@ -79,6 +80,7 @@ pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
     Ok(durable::SetQueue {
         default_backoff,
         pause_function,
+        pause_state,
         is_paused: args.take_key("paused").map(|paused| paused == "true"),
         group_by: args.take_key("group_by").map(Into::into),
         weights: take_pairs(args, "weights")?,
@@ -100,6 +102,19 @@ fn read_function_pause(args: &mut ArgumentConsumer) -> Result<Option<durable::Pa
     };
     Ok(Some(durable::PauseFunction {
         function: function.into(),
+        is_paused: paused.is_some(),
+        pause_s: read_number(args, "for")?,
+        reason: args.take_key("reason").unwrap_or_default().into(),
+    }))
+}
+
+fn read_state_pause(args: &mut ArgumentConsumer) -> Result<Option<durable::PauseState>> {
+    let paused = args.take_key("pause_state");
+    let Some(state) = paused.or(args.take_key("resume_state")) else {
+        return Ok(None);
+    };
+    Ok(Some(durable::PauseState {
+        state: state.into(),
         is_paused: paused.is_some(),
         pause_s: read_number(args, "for")?,
         reason: args.take_key("reason").unwrap_or_default().into(),

@@ -160,6 +160,7 @@ scripts!(
     queue_retries,
     queue_settings,
     queue_sizes,
+    queue_state_pause,
     queues,
     raise_version,
     release,

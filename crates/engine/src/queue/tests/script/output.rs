@@ -323,9 +323,13 @@ pub fn print_settings(settings: &durable::QueueSettings) -> Result<String> {
             write!(out, " reason={:?}", settings.pause_reason)?;
         }
     }
-    for (function, pause) in &settings.paused_functions {
+    let states = settings.paused_states.iter();
+    let states = states.map(|(state, pause)| (format!("state:{state}"), pause));
+    let functions = settings.paused_functions.iter();
+    let functions = functions.map(|(function, pause)| (function.clone(), pause));
+    for (name, pause) in functions.chain(states) {
         let [since, until] = [pause.since_ns, pause.until_ns].map(print_time);
-        write!(out, " {function}=({since}..{until} {:?})", pause.reason)?;
+        write!(out, " {name}=({since}..{until} {:?})", pause.reason)?;
     }
     if !settings.group_by.is_empty() {
         write!(out, " group_by={}", settings.group_by)?;

@@ -189,6 +189,7 @@ impl Offers {
     pub fn first_at_key(&self, state: &impl OfferSource, limit: &Limit, key: &str) -> Option<Uuid> {
         let lanes = self.keys.get(key)?.iter();
         let lanes = lanes.filter(|lane| limit.covers(&lane.0) && *lane.1 != *DEAD);
+        let lanes = lanes.filter(|lane| !state.controls().is_state_paused(&lane.0, &lane.1));
         let firsts = lanes.flat_map(|(queue, state_name)| {
             let own = state.group_heads().get(queue, state_name, key);
             let own = own.map(|head| (Rank::unweighted(head.place), head.uuid));

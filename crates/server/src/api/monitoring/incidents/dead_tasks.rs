@@ -11,7 +11,7 @@ use crate::api::monitoring::live_causes;
 use crate::diagnostics::failure_counts::FailureTable;
 use crate::diagnostics::incident_log::{DAY_NS, Entry, MAX_EPISODE_CAUSES};
 use crate::proto::v1alpha1::Incident;
-use crate::store::rows::Name;
+use crate::store::rows::{DEFAULT_STATES, Name, is_custom_state};
 
 pub fn incident(
     table: &FailureTable,
@@ -26,6 +26,7 @@ pub fn incident(
         .iter()
         .find(|one| one.kind == "dead" && one.awaits_notice());
     let mut queues: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut stages: BTreeMap<&str, u64> = BTreeMap::new();
     let mut causes: Vec<(u64, &Name)> = Vec::new();
     let (mut since, mut ours) = (i64::MAX, Vec::new());
     for (cause, groups) in table.causes() {
@@ -38,6 +39,9 @@ pub fn incident(
                 || reported.is_some_and(|one| one.queues.iter().any(|it| **it == **queue));
             if group.dead > 0 && sees(queue) && (!is_covered || is_reported()) {
                 *queues.entry(queue).or_default() += group.dead;
+                for (stage, dead, _) in group.stages() {
+                    *stages.entry(stage).or_default() += dead;
+                }
                 dead += group.dead;
                 since = since.min(group.first_ns);
                 ours.extend((!is_covered).then_some((&**cause, queue, group)));
@@ -55,7 +59,8 @@ pub fn incident(
         (_, cause) if causes.len() == 1 => format!(": {}", quote(cause)),
         _ => format!(": {}", format_count(causes.len() as u64, "cause")),
     };
-    let in_queues = format_list(queues.iter().map(|(queue, _)| *queue), "queue");
+    let in_queues = format_list(queues.iter().map(|(queue, _)| *queue), "queue")
+        + &describe_stages(stages, dead);
     let shown = causes.iter().take(MAX_CAUSES).map(|(_, cause)| {
         let groups = table.queues_with_cause(cause);
         live_causes::cause_to_proto(cause, groups.filter(|(queue, _)| sees(queue)), true)
@@ -85,6 +90,20 @@ pub fn incident(
         parts,
         ..Entry::from(incident)
     })
+}
+
+/// Names the stages with the most dead tasks; empty if all have died in the default stage.
+fn describe_stages(mut stages: BTreeMap<&str, u64>, dead: u64) -> String {
+    let unnamed = dead.saturating_sub(stages.values().sum());
+    *stages.entry(&DEFAULT_STATES.0).or_default() += unnamed;
+    let mut stages: Vec<_> = stages.into_iter().filter(|(_, dead)| *dead > 0).collect();
+    if !stages.iter().any(|(stage, _)| is_custom_state(stage)) {
+        return String::new();
+    }
+    stages.sort_by_key(|(stage, dead)| (Reverse(*dead), *stage));
+    let noun = if stages.len() == 1 { "stage" } else { "stages" };
+    let names = format_list(stages.iter().map(|(stage, _)| *stage), "stage");
+    format!(" ({noun} {names})")
 }
 
 /// Until when failure incidents of the last day account for the deaths of each cause and queue. An episode
