@@ -60,6 +60,7 @@ files! {
     SCRIPT "queues/queue.js";
     SCRIPT "queues/queues.js";
     SCRIPT "queues/settings-form.js";
+    SCRIPT "queues/stage-pauses.js";
     SCRIPT "tasks/arguments.js";
     SCRIPT "tasks/bulk-progress.js";
     SCRIPT "tasks/bulk.js";
@@ -72,6 +73,9 @@ files! {
     SCRIPT "tasks/last-error.js";
     SCRIPT "tasks/log.js";
     SCRIPT "tasks/scan.js";
+    SCRIPT "tasks/stage-path.js";
+    SCRIPT "tasks/stages.js";
+    SCRIPT "tasks/state-change.js";
     SCRIPT "tasks/status.js";
     SCRIPT "tasks/status-tabs.js";
     SCRIPT "tasks/steps.js";

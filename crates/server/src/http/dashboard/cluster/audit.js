@@ -59,9 +59,11 @@ export function operationName(call, { target, due_time: due, new_queue: queue } 
 
 const pastTense = verb => ({ run: "ran", rerun: "reran", submit: "submitted", set: "set", undo: "undid" })[verb] ?? verb.replace(/e?$/, "ed");
 
-function describeFunctionPause({ queue, pause_function: { function: name, paused, pause_for: seconds, reason }, order_by: order, weights, ...more }) {
+function describePartialPause({ queue, order_by: order, weights, ...fields }, field) {
+  const { [field]: { function: name, state: stage, paused, pause_for: seconds, reason }, ...more } = fields;
+  const part = name ? ["the function ", ["functions", name, { queue }]] : [`the stage ${stage}`];
   const others = describeFields({ ...more, ...(order?.length && { order_by: order }), ...(Object.keys(weights ?? {}).length && { weights }) });
-  return [paused ? "pause" : "resume", "the function ", ["functions", name, { queue }], " in the queue ", ["queue", queue], ...describePause(seconds, reason), others && `; ${others}`];
+  return [paused ? "pause" : "resume", ...part, " in the queue ", ["queue", queue], ...describePause(seconds, reason), others && `; ${others}`];
 }
 
 /** The verb of an operation, followed by the rest of its description. */
@@ -79,7 +81,8 @@ function describeOperation(name, subject, changed) {
   if (name === "RerunTask" && subject) return [verb, "the task ", ["task", subject.split(",")[0]], subject.replace(/^[^,]*/, "")];
   if (!request) return ["call", `“${words(name)}” ${subject}`.trim()];
   if (thing === "limit") return describeLimitChange(name, request);
-  if (request.pause_function) return describeFunctionPause(request);
+  const partial = ["pause_function", "pause_state"].find(field => request[field]);
+  if (partial) return describePartialPause(request, partial);
   const { queue, paused, pause_for: pause, pause_reason: reason, ...more } = request;
   if (name !== "SetQueue") return [operationName(name, request), ...describeTarget(request, changed)];
   // The audit log records these fields even if they are unchanged.

@@ -5,6 +5,7 @@ import { ago, count, countOrDash, duration, micros, ms, number, sumOf } from "..
 import { html } from "../core/html.js";
 import { usePages } from "../core/navigation.js";
 import { AutocompleteField } from "../core/suggest.js";
+import { WorkerStages } from "../tasks/stages.js";
 
 const REFRESH_MS = 5000;
 const [MAX_TASKS, MAX_QUEUES] = [4, 12];
@@ -27,7 +28,7 @@ function Worker({ worker, readAt }) {
   const more = number(running) - Math.min(tasks.length, MAX_TASKS);
   return html`<tr><td class="name">${name ? html`<a href=${link("tasks", "", { worker: name })}>${name}</a>` : "Unnamed"}
       <div class="soft">${[client, address, number(nodeId) && `node ${nodeId}`].filter(Boolean).join(" · ")}</div></td>
-    <td><${Badge} status=${workerStatus(worker)} /></td><td class="name"><${QueueLinks} queues=${queues} most=${MAX_QUEUES} /></td>
+    <td><${Badge} status=${workerStatus(worker)} /></td><td class="name"><${QueueLinks} queues=${queues} most=${MAX_QUEUES} /><${WorkerStages} states=${worker.states} /></td>
     <td class="n">${count(number(running) + number(abandonedSlots))}${number(slots) > 0 && ` of ${count(slots)}`}${number(abandoned) > 0 &&
       html`<div class="hot" title="Handlers that are still running after their attempts ended">${count(abandoned)} abandoned</div>`}</td>
     <td class="text">${tasks.length ? html`<ul class="plain">${tasks.slice(0, MAX_TASKS).map(task => html`<${RunningTask} key=${task.uuid} ...${{ task, readAt }} />`)}

@@ -23,6 +23,8 @@ const FROM_SERVER = {
   queue: async ({ queue }) => (await call("GetOverview", { search: queue, maxQueues: MAX_SUGGESTIONS })).queues?.map(one => one.queue),
   newQueue: ({ newQueue }) => FROM_SERVER.queue({ queue: newQueue }),
   state: async ({ queue }) => (await call("GetQueueFigures", { queue, maxLines: 1000 })).lines?.map(line => line.state),
+  stage: async ({ queue }) => (await call("GetQueueFigures", { queue, maxLines: 1000 })).lines?.filter(line => line.waiting || line.delayed || line.events?.claimed).map(line => line.state),
+  newState: form => FROM_SERVER.stage(form),
   worker: async ({ queue }) => (await call("GetWorkers", { queue, maxWorkers: 1000 })).workers?.map(one => one.worker),
   run: async ({ run }) => (await call("ListRuns", { search: run, pageSize: MAX_SUGGESTIONS })).runs?.map(one => one.run),
   key: keys,
@@ -30,7 +32,7 @@ const FROM_SERVER = {
 };
 /** Extracts the suggestions for each field from a listed task. */
 const FROM_TASK = {
-  queue: task => task.queue, state: task => task.currentState, worker: task => task.worker, run: task => task.run,
+  queue: task => task.queue, state: task => task.currentState, stage: task => task.stage, worker: task => task.worker, run: task => task.run,
   function: task => task.metadata?.function,
   key: ({ metadata = {} }) => Object.keys(metadata), value: ({ metadata = {} }, { key }) => (key ? metadata[key] : Object.values(metadata)),
 };

@@ -13,6 +13,7 @@ import { Storage, totalBytes } from "../overview/storage.js";
 import { SubmitTask } from "../tasks/forms.js";
 import { statusTotals } from "../tasks/status.js";
 import { PausedFunctions } from "./function-pauses.js";
+import { PausedStages } from "./stage-pauses.js";
 import { QueueFunctions } from "./functions.js";
 import { Groups } from "./groups.js";
 import { oldestAge } from "./queues.js";
@@ -89,6 +90,7 @@ export function Queue({ name, may }) {
     ${isUnknown && html`<p class="bar">The queue ${name} does not exist: it has no tasks or settings, and has had no tasks in recent months. <${SimilarNames} page="queue" name=${name} /></p>`}
     ${settings.paused && html`<p class="bar">Paused since ${timestamp(stats.pausedSince)}${pausedUntil(settings)}. <a href=${link("audit", "", { find: `pause queue ${name}` })}>View in audit log</a></p>`}
     <${PausedFunctions} queue=${name} pauses=${settings.pausedFunctions} may=${may} done=${about.again} />
+    <${PausedStages} queue=${name} pauses=${settings.pausedStates} may=${may} done=${about.again} />
     <${QueueIncidents} queue=${name} isLate=${Boolean(summary.data?.late)} may=${may} />${summary.data && html`<${QueueTotals} summary=${summary.data} />`}
     <div class="row"><${Pause} isPaused=${settings.paused} isEndless=${true} set=${pause} ask=${confirmResume(name, () => stats.waiting)} done=${about.again} disabled=${isReadOnly} />
       <${SubmitTask} queue=${name} may=${may} /><a href=${link("tasks", "", { queue: name })}>Tasks</a><a href=${link("dead", "", { queue: name })}>Dead tasks</a><a href=${link("workers", "", { queue: name })}>Workers</a></div>

@@ -14,14 +14,14 @@ const Trend = ({ trend: { direction, text, doneAt } }) => html`<span class=${`tr
 export const oldestAge = ({ longestWaitMs, mayBeOlder }) => `${mayBeOlder ? "≥ " : ""}${duration(number(longestWaitMs))}`;
 
 function Row({ queue, statuses }) {
-  const { throttledBy: held, settings: { pausedFunctions } = {} } = queue;
+  const { throttledBy: held, settings: { pausedFunctions, pausedStates } = {} } = queue;
   const [events, waited, worked] = [queue.events ?? {}, queue.waited ?? {}, queue.worked ?? {}];
   // The current minute is incomplete.
   const [submitted, finished] = [queue.submitted, queue.ended].map(line => (line ?? []).slice(0, -1).map(number));
   const isFailing = (queue.needs ?? []).includes("failing");
   const isStuck = number(queue.longestWaitMs) > 60000 && !held;
   return html`<tr>
-    <td><a href=${link("queue", queue.queue)}>${queue.queue}</a>${queue.settings?.paused && html`<span class="chip hot">paused</span>`}${pausedFunctions && html`<span class="chip hot">${counted(pausedFunctions.length, "function")} paused</span>`}${queue.settings && describeQueueLimits(queue.settings).map(chip => html`<span class="chip">${chip}</span>`)}${held && html`<div><a class="soft" href=${link("limits", held.limit)}>Throttled by the limit ${held.limit}${nextRefill(held) && ` (${number(held.pausedUntil) ? "" : "next refill: "}${nextRefill(held)})`}</a></div>`}${queue.trend && html`<div><${Trend} trend=${queue.trend} /></div>`}</td>
+    <td><a href=${link("queue", queue.queue)}>${queue.queue}</a>${queue.settings?.paused && html`<span class="chip hot">paused</span>`}${pausedFunctions && html`<span class="chip hot">${counted(pausedFunctions.length, "function")} paused</span>`}${pausedStates && html`<span class="chip hot">${counted(pausedStates.length, "stage")} paused</span>`}${queue.settings && describeQueueLimits(queue.settings).map(chip => html`<span class="chip">${chip}</span>`)}${held && html`<div><a class="soft" href=${link("limits", held.limit)}>Throttled by the limit ${held.limit}${nextRefill(held) && ` (${number(held.pausedUntil) ? "" : "next refill: "}${nextRefill(held)})`}</a></div>`}${queue.trend && html`<div><${Trend} trend=${queue.trend} /></div>`}</td>
     ${statuses.map(status => html`<td class=${`n ${status === "dead" && number(queue.dead) ? "hot" : ""}`}>${countOrDash(queue.statuses?.[status])}</td>`)}<td class=${`n ${isStuck ? "hot" : ""}`}>${oldestAge(queue)}</td>
     <td class=${`n ${queue.workers === "0" && number(queue.waiting) ? "hot" : ""}`}>${queue.workers === undefined ? "–" : count(queue.workers)}</td>
     <td>${submitted.length > 1 && html`<${Sparkline} submitted=${submitted} finished=${finished} label=${`${count(submitted.reduce((a, b) => a + b, 0))} submitted, ${count(finished.reduce((a, b) => a + b, 0))} finished in the last 20 minutes`} />`}</td>

@@ -17,8 +17,8 @@ const MAX_QUEUES = 100;
 const LONGEST_ERROR = 150;
 
 /** Describes a list's filter. The audit log stores this text, and a repeated operation is detected by comparing it. */
-export function describeFilter({ filter: { uuids = [], queue, currentState, worker, run, uniqueKey, statuses = [], metadata = {}, ...filter }, query = "", arguments: conditions, cause, metadataValue, errorPart, payloadPart }) {
-  const named = [["queue", queue], ["matching", splitConditions(query).map(maskCondition).join(" and ")], ["state", currentState], ["unique key", uniqueKey], ["worker", worker], ["run", run], ["error", cause?.slice(0, LONGEST_ERROR)], ["error containing", errorPart], ["arguments", conditions?.map(maskCondition).join(" and ")], ["payload containing", payloadPart], ["metadata value", metadataValue], ...Object.entries(metadata)];
+export function describeFilter({ filter: { uuids = [], queue, stage, currentState, worker, run, uniqueKey, statuses = [], metadata = {}, ...filter }, query = "", arguments: conditions, cause, metadataValue, errorPart, payloadPart }) {
+  const named = [["queue", queue], ["matching", splitConditions(query).map(maskCondition).join(" and ")], ["stage", stage], ["state", currentState], ["unique key", uniqueKey], ["worker", worker], ["run", run], ["error", cause?.slice(0, LONGEST_ERROR)], ["error containing", errorPart], ["arguments", conditions?.map(maskCondition).join(" and ")], ["payload containing", payloadPart], ["metadata value", metadataValue], ...Object.entries(metadata)];
   const status = [[statuses.length, statuses.join(" or ")], [filter.updatedFrom || filter.updatedBefore, "in the selected time range"], [cause === "", "without a message"]];
   const words = [...named.filter(([, value]) => value).map(pair => pair.join(" ")), ...status.filter(([is]) => is).map(([, word]) => word)];
   if (uuids.length) words.unshift(uuids.length === 1 ? uuids[0] : "selected manually");
@@ -100,14 +100,14 @@ export function confirmRequeue({ filter, ...criteria }, { verb, effect, statuses
   return statuses.length ? confirmBulk({ ...criteria, filter: { ...filter, statuses } }, verb, effect, "RequeueTasks") : undefined;
 }
 
-/** Confirms an operation on the dead tasks of a cause, in all its queues, as counted at `readAt`. */
-export const confirmCause = ({ cause = "", queues = [], dead }, readAt, verb, effect, method) => async () => {
+/** Confirms an operation on the dead tasks of a cause, in all its queues, as counted at `readAt`. `stage` narrows them. */
+export const confirmCause = ({ cause = "", queues = [], dead, stage }, readAt, verb, effect, method) => async () => {
   const names = queues.filter(one => Number(one.dead)).map(one => one.queue);
   // The command line writes the same description to the audit log.
-  const words = `dead in ${names.slice(0, 3).join(", ")}${names.length > 3 ? ` and ${count(names.length - 3)} more` : ""}, ${cause ? `error ${cause.slice(0, LONGEST_ERROR)}` : "without a message"}`;
+  const words = `dead in ${names.slice(0, 3).join(", ")}${names.length > 3 ? ` and ${count(names.length - 3)} more` : ""}, ${stage ? `stage ${stage}, ` : ""}${cause ? `error ${cause.slice(0, LONGEST_ERROR)}` : "without a message"}`;
   // The cause may have more queues than the server lists.
   const places = queues.length < MAX_QUEUES ? names : [undefined];
-  const lists = places.map(queue => ({ filter: { queue, currentState: "dead", updatedBefore: readAt }, cause }));
+  const lists = places.map(queue => ({ filter: { queue, stage, currentState: "dead", updatedBefore: readAt }, cause }));
   const amount = taskCount(Number(dead));
   const isPurge = method === "CancelTasks";
   const how = isPurge ? { force: true } : {};

@@ -3,6 +3,7 @@ import { link, useIsPhone } from "../core/components.js";
 import { fromFieldValue, isUtc, isoTimestamp, toFieldValue } from "../core/format.js";
 import { html } from "../core/html.js";
 import { AutocompleteField } from "../core/suggest.js";
+import { isCustomStage } from "./stages.js";
 import { LIVE } from "./status.js";
 
 /** The choices besides a single status, each with its label and filter. */
@@ -14,7 +15,7 @@ export const GROUPS = new Map([
 ]);
 const ORDERS = [["", "Newest first"], ["oldest first", "Oldest first"], ["due", "Due first"]];
 /** The URL parameters of the fields under "More filters". */
-const MORE_FILTERS = ["state", "function", "args", "uniqueKey", "worker", "error", "payload", "run", "key", "value", "cause", "from", "before"];
+const MORE_FILTERS = ["stage", "state", "function", "args", "uniqueKey", "worker", "error", "payload", "run", "key", "value", "cause", "from", "before"];
 /** Stands for the empty cause, because an empty field matches all tasks. */
 export const NO_ERROR = "(no error)";
 
@@ -33,11 +34,11 @@ export function metadataQuery(text) {
 }
 
 /** Converts the URL's query to a list request. A metadata value without a key matches any key. */
-export function listOf({ search = "", queue, state, worker, run, uniqueKey, stands = "", function: handler, key, value = "", error, args, payload, cause, from, before }) {
+export function listOf({ search = "", queue, stage, state, worker, run, uniqueKey, stands = "", function: handler, key, value = "", error, args, payload, cause, from, before }) {
   const flags = GROUPS.get(stands)?.[1] ?? (stands && { statuses: [stands] });
   const metadata = { ...(key && { [key]: value }), ...(handler && { function: handler }) };
   const times = { ...(from && { updatedFrom: fromFieldValue(from) }), ...(before && { updatedBefore: fromFieldValue(before) }) };
-  const filter = { queue, currentState: state, worker, run, uniqueKey, metadata, ...flags, ...times };
+  const filter = { queue, stage, currentState: state, worker, run, uniqueKey, metadata, ...flags, ...times };
   return { filter, query: search.trim() || undefined, arguments: args ? conditions(args) : undefined, errorPart: error || undefined, payloadPart: payload || undefined, cause: cause === NO_ERROR ? "" : cause || undefined, metadataValue: (!key && value) || undefined };
 }
 
@@ -68,6 +69,7 @@ export function Filter({ query, tasks, onTyped, onRepeated }) {
   const field = (name, label, more) => html`<label key=${name + isUtc()}>${label}<input name=${name} autocapitalize="none" spellcheck=${false} defaultValue=${shown(name, query[name])} ...${more} /></label>`;
   const isPhone = useIsPhone();
   const hasStates = query.state || tasks.some(listed => listed.hasCustomState);
+  const hasStages = query.stage || hasStates || tasks.some(({ task }) => isCustomStage(task.stage));
   const used = [...MORE_FILTERS, "order"].filter(name => query[name]).length;
   const show = event => {
     event.preventDefault();
@@ -81,7 +83,7 @@ export function Filter({ query, tasks, onTyped, onRepeated }) {
     <input type="hidden" name="stands" value=${query.stands ?? ""} /><button class="primary">Search</button>
     <details open=${used > 0 && !isPhone}><summary>More filters${used > 0 && ` (${used} in use)`}</summary><div class="row">
       ${some("function", "Function")}${field("args", "Arguments", { placeholder: "order=4711" })}${field("uniqueKey", "Unique key")}${field("error", "Error", { placeholder: "Contains…" })}${field("payload", "Payload", { placeholder: "Contains…" })}
-      ${some("worker", "Worker")}${hasStates && some("state", "State")}${some("run", "Run")}${some("key", "Metadata key")}${some("value", "Metadata value")}${field("cause", "Cause", { placeholder: "Or a pasted error" })}
+      ${some("worker", "Worker")}${hasStages && some("stage", "Stage")}${hasStates && some("state", "State")}${some("run", "Run")}${some("key", "Metadata key")}${some("value", "Metadata value")}${field("cause", "Cause", { placeholder: "Or a pasted error" })}
       ${field("from", "Updated from", { type: "datetime-local" })}${field("before", "Updated before", { type: "datetime-local" })}
       <label>Sort by<select name="order">${ORDERS.map(([value, text]) => html`<option value=${value} selected=${value === (query.order ?? "")}>${text}</option>`)}</select></label>
       <button>Apply filters</button></div></details></form>`;

@@ -13,6 +13,9 @@ import { ExternalLinks } from "./external-links.js";
 import { EditPayload, Rerun } from "./forms.js";
 import { LastError } from "./last-error.js";
 import { TaskLog } from "./log.js";
+import { StagePath } from "./stage-path.js";
+import { StageLink, isCustomStage } from "./stages.js";
+import { ChangeState } from "./state-change.js";
 import { Steps } from "./steps.js";
 import { Move, Reschedule } from "./updates.js";
 import { WaitReasons } from "./wait-reasons.js";
@@ -82,7 +85,7 @@ function Actions({ found: { task, status, isArchived, isInFlight, isPayloadKept,
   const fail = () => call("FailTask", { uuid, queue, attempt, message: "failed by an operator" });
   return html`<${CancelButton} task=${task} leaseWarning=${lose} disabled=${!(may("work") || may("submit"))} done=${done} />
     ${requeue && html`<${ActionButton} kind=${status === "dead" ? "primary" : ""} disabled=${!may("operate")} ask=${confirmRequeue({ filter: { uuids: [uuid], queue, attempt, statuses: [status] } }, requeue)} done=${done}>${isInFlight ? requeue.verb : requeue.label}</${ActionButton}>`}
-    ${!["running", "dead", "suspended"].includes(status) && html`<${Reschedule} due=${task.notBefore} ...${update} />`}${!isInFlight && html`<${Move} ...${update} />`}
+    ${!["running", "dead", "suspended"].includes(status) && html`<${Reschedule} due=${task.notBefore} ...${update} />`}${!isInFlight && html`<${Move} ...${update} />`}${!isInFlight && isCustomStage(task.stage) && html`<${ChangeState} ...${update} />`}
     ${status === "dead" ? html`<${EditPayload} ...${{ task, framework, may, done }} />` : html`<${ActionButton} kind="danger" disabled=${!isInFlight || !may("work")} run=${fail} ask=${async () => "Fail the current attempt? The worker will lose its lease."} done=${done}>Fail attempt</${ActionButton}>`}`;
 }
 
@@ -123,7 +126,8 @@ export function Task({ name: uuid, may }) {
   const facts = [
     ["UUID", html`<code>${task.uuid}</code>`],
     handler && ["Function", html`<a href=${link("functions", handler, { queue: task.queue })}>${handler}</a>`],
-    ["Queue", html`<a href=${link("queue", task.queue)}>${task.queue}</a>`], status.hasCustomState && ["State", task.currentState],
+    ["Queue", html`<a href=${link("queue", task.queue)}>${task.queue}</a>`], isCustomStage(task.stage) && ["Stage", html`<${StageLink} ...${task} />`],
+    status.hasCustomState && ["State", task.currentState],
     task.isCanceling && ["Cancellation", "requested; the task stays live until its handler has cleaned up"],
     ["Submitted", `${timestamp(task.submitTime)}, ${ago(task.submitTime)}`],
     number(task.notBefore) > 0 && !status.isSuspended && ["Due", timestamp(task.notBefore)],
@@ -154,6 +158,7 @@ export function Task({ name: uuid, may }) {
       <${Progress} ...${task.progress} /></p>`}
     <div class="arguments">${decoded || payload}</div>
     <dl class="facts card">${facts.map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl>
+    <${StagePath} queue=${task.queue} transitions=${past.data?.transitions} />
     <${Steps} ...${{ task, status, may }} done=${again} />
     ${resultMissing && html`<p class="bar">The result is not available: ${resultMissing}</p>`}${result != null && html`<${Content} title="Result" base64=${result} />`}
     <${CeleryResult} ...${framework} />

@@ -6,11 +6,14 @@ import { ago, count, exactDuration, excerpt, ms, sentence, timestamp } from "../
 import { html } from "../core/html.js";
 import { usePages } from "../core/navigation.js";
 import { findByIdOrKey } from "../core/search.js";
+import { StagePause } from "../queues/stage-pauses.js";
 import { argumentsOf } from "./arguments.js";
 import { REQUEUES, confirmBulk, confirmRequeue } from "./bulk.js";
 import { Filter, listOf, metadataQuery, statusOf } from "./filter.js";
 import { SubmitTask } from "./forms.js";
 import { ScanProgress, useScan } from "./scan.js";
+import { ListedStage, isCustomStage } from "./stages.js";
+import { ChangeState } from "./state-change.js";
 import { FINISHED } from "./status.js";
 import { StatusTabs } from "./status-tabs.js";
 import { Move, Reschedule } from "./updates.js";
@@ -27,7 +30,7 @@ function Row({ listed, isChosen, choose }) {
   const labels = Object.entries(task.metadata ?? {}).filter(([key]) => !NOT_LABELS.has(key)).sort();
   const dueInMs = ["scheduled", "retrying"].includes(status) && ms(task.notBefore) - Date.now();
   return html`<tr><td><input type="checkbox" aria-label=${`Select ${task.uuid}`} checked=${isChosen} onChange=${choose} /></td>
-    <td><${TaskLink} uuid=${task.uuid} />${task.uniqueKey && html`<div class="soft label">${task.uniqueKey}</div>`}</td><td class="name">${task.queue}${listed.hasCustomState && html`<div class="soft">${task.currentState}</div>`}</td>
+    <td><${TaskLink} uuid=${task.uuid} />${task.uniqueKey && html`<div class="soft label">${task.uniqueKey}</div>`}</td><td class="name">${task.queue}<${ListedStage} ...${listed} /></td>
     <td class="name">${task.metadata?.function && html`<div>${task.metadata.function}</div>`}${labels.slice(0, MAX_LABELS).map(([key, value]) => html`<span class="chip label">${key}: ${value}</span>`)}${labels.length > MAX_LABELS && `+${labels.length - MAX_LABELS}`}</td>
     <td><${Badge} status=${status} />${dueInMs > 0 && html`<div title=${timestamp(task.notBefore)}>due in ${exactDuration(dueInMs)}</div>`}${task.worker && html`<div class="soft">${task.worker}</div>`}</td>
     <td class="n">${count(task.priority)}</td><td class="n">${count(task.attempt)}</td><td class="n">${exactDuration(claimTime ? Math.max(1, Date.now() - ms(claimTime)) : runTimeUs / 1000)}</td><td>${ago(task.submitTime)}</td>
@@ -84,15 +87,17 @@ export function Tasks({ query, may }) {
   const hasFinished = query.stands?.includes("archived") || FINISHED.includes(query.stands);
   const isReadOnly = !may("operate") || hasFinished || hasUnappliedFilters || target.filter.statuses?.length === 0;
   const onTyped = isTyped => setTyped(before => ({ isTyped, turn: before.turn + !isTyped }));
+  const hasStages = query.stage || tasks.some(({ task }) => isCustomStage(task.stage));
   const showsProgress = (asked.query || list.hasSkipped) && !list.error;
   return html`<div class="title"><h2>Tasks</h2><${SubmitTask} queue=${query.queue} may=${may} /></div>
     <${Filter} key=${turn} query=${query} tasks=${tasks} onTyped=${onTyped} onRepeated=${restart} />
+    ${query.queue && query.stage && html`<${StagePause} queue=${query.queue} stage=${query.stage} may=${may} />`}
     <${StatusTabs} query=${query} revision=${revision} isTyped=${isTyped} />
     <${ErrorBanner} error=${list.error} />
     <${CollapsedOnPhone} summary=${`Actions for ${chosen.size ? `${chosen.size} selected` : `all ${total}matching tasks`}`}><div class="row"><span class="soft">${chosen.size ? `${chosen.size} selected` : hasUnappliedFilters ? "Apply the filters first" : `All ${total}matching`}:</span>
       <${ActionButton} kind="danger" disabled=${isReadOnly} ask=${ask("Cancel", "CancelTasks")} done=${again}>Cancel tasks</${ActionButton}>
       ${REQUEUES.map(how => [how.label, confirmRequeue(target, how)]).map(([label, confirm]) => html`<${ActionButton} disabled=${isReadOnly || !confirm} ask=${confirm} done=${again}>${label}</${ActionButton}>`)}
-      ${[Reschedule, Move].map(Update => html`<${Update} list=${target} disabled=${isReadOnly} done=${again} />`)}
+      ${[Reschedule, Move, ...(hasStages ? [ChangeState] : [])].map(Update => html`<${Update} list=${target} disabled=${isReadOnly} done=${again} />`)}
       <label class="inline">Priority<input type="number" value=${priority} onKeyDown=${onEnter} onInput=${event => setPriority(event.target.value)} /></label>
       <${ActionButton} disabled=${isReadOnly || priority === ""} ask=${ask(`Set the priority to ${priority} for`, "UpdateTasks", { priority })} done=${again}>Set priority</${ActionButton}>
       ${query.stands === "live and archived" && may("operate") && html`<a href=${link("tasks", "", { ...query, stands: "live" })}>Show only live tasks to change them</a>`}</div></${CollapsedOnPhone}>
