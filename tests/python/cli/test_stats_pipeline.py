@@ -131,7 +131,7 @@ def test_table_fits_80_columns_and_counts_moves_as_successes(orders, clock):
         return Cli(orders.server.port).run(*command, "-q", "orders").stdout.decode()
 
     table = text("stats", "pipeline")
-    rows = r"\nnew +0 +1 .* 25%\n +3 to awaiting-payment\nawaiting-payment +2 .* 0%\n +BOTTLENECK.*\n +1 to submitted in mail"
+    rows = r"\nnew +0 +1 .* 25%\n +3 to awaiting-payment\nawaiting-payment +2 .* 0%\n +BOTTLENECK.*\n +1 next task in mail \(submitted\)"
     assert re.search(rows, table), table
     assert re.search(r"submit to completion: p50 2.* \(the newest task completed", table), table
     assert max(map(len, table.split("\n\n")[0].splitlines())) <= 80

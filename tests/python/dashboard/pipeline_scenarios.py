@@ -20,6 +20,12 @@ from screenshots import serve
 from servers import Server, ServerClock
 
 FILES = Path(__file__).parents[3] / "crates/server/src/http/dashboard"
+TIME_RENDERING = """new MutationObserver((_, observer) => {
+    if (!document.querySelector(".stage")) return;
+    observer.disconnect();
+    const { responseEnd } = performance.getEntriesByType("resource").find(it => it.name.endsWith("GetPipeline"));
+    requestAnimationFrame(() => setTimeout(() => { window.renderMs = performance.now() - responseEnd; }));
+}).observe(document, { childList: true, subtree: true })"""
 
 
 def line(traffic, clock):
@@ -78,6 +84,7 @@ def thirty(traffic, clock):
 
 def open_queue(browser, traffic, width):
     page = browser.new_page(viewport={"width": width, "height": 900})
+    page.add_init_script(TIME_RENDERING)
     page.route(re.compile(r"/[\w-]+\.(js|css)$"), lambda route: serve(FILES, route))
     page.goto(f"http://127.0.0.1:{traffic.server.http_port}/#/queue/{traffic.queue}")
     page.locator(".stage").first.wait_for()
@@ -97,9 +104,7 @@ def measure(browser, traffic):
         size = len(json.dumps(response, separators=(",", ":")))
         print(f"{method}: median {statistics.median(seconds) * 1000:.0f} ms, {size} bytes")
     page = open_queue(browser, traffic, 1300)
-    since_response = """() => new Promise(done => requestAnimationFrame(() => setTimeout(() => done(
-        performance.now() - performance.getEntriesByType("resource").find(it => it.name.endsWith("GetPipeline")).responseEnd))))"""
-    print(f"from the response to the painted page: at most {page.evaluate(since_response):.0f} ms")
+    print(f"from the response to the painted picture: {page.wait_for_function('window.renderMs').json_value():.0f} ms")
 
 
 def main(directory):

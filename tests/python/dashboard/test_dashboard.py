@@ -224,7 +224,7 @@ def test_it_shows_where_tasks_went(start, open_page):
     expect(page.get_by_role("main")).not_to_contain_text("submitted-working")
     call(server, "SubmitTask", {"queue": "mail", "currentState": "review"})
     flow = page.get_by_role("list", name="Stages")
-    for went in ["2 completed", "1 became dead", "1 to submitted in archive"]:
+    for went in ["2 completed", "1 became dead", "1 next task in archive › submitted"]:
         expect(flow.get_by_text(went)).to_be_visible()
     # The chart has a time scale: the legend shows the time under the pointer.
     page.locator(".u-over").first.hover()

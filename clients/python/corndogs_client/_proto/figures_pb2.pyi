@@ -450,3 +450,81 @@ class FunctionStats(_message.Message):
     earlier_p50_us: int
     recent_p50_us: int
     def __init__(self, queue: _Optional[str] = ..., function: _Optional[str] = ..., events: _Optional[_Union[EventCounts, _Mapping]] = ..., run_time: _Optional[_Union[Lengths, _Mapping]] = ..., earlier_p50_us: _Optional[int] = ..., recent_p50_us: _Optional[int] = ...) -> None: ...
+
+class GetPipelineRequest(_message.Message):
+    __slots__ = ("queue", "since", "until")
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    SINCE_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_FIELD_NUMBER: _ClassVar[int]
+    queue: str
+    since: int
+    until: int
+    def __init__(self, queue: _Optional[str] = ..., since: _Optional[int] = ..., until: _Optional[int] = ...) -> None: ...
+
+class GetPipelineResponse(_message.Message):
+    __slots__ = ("stages", "has_more", "completion_time", "window_start", "window_end", "is_complete")
+    STAGES_FIELD_NUMBER: _ClassVar[int]
+    HAS_MORE_FIELD_NUMBER: _ClassVar[int]
+    COMPLETION_TIME_FIELD_NUMBER: _ClassVar[int]
+    WINDOW_START_FIELD_NUMBER: _ClassVar[int]
+    WINDOW_END_FIELD_NUMBER: _ClassVar[int]
+    IS_COMPLETE_FIELD_NUMBER: _ClassVar[int]
+    stages: _containers.RepeatedCompositeFieldContainer[PipelineStage]
+    has_more: bool
+    completion_time: Lengths
+    window_start: int
+    window_end: int
+    is_complete: bool
+    def __init__(self, stages: _Optional[_Iterable[_Union[PipelineStage, _Mapping]]] = ..., has_more: bool = ..., completion_time: _Optional[_Union[Lengths, _Mapping]] = ..., window_start: _Optional[int] = ..., window_end: _Optional[int] = ..., is_complete: bool = ...) -> None: ...
+
+class PipelineStage(_message.Message):
+    __slots__ = ("queue", "state", "working_states", "shares_working_state", "waiting", "running", "delayed", "workers", "longest_wait_ms", "waited", "worked", "succeeded", "failed", "dead", "completed", "routes", "routed_elsewhere", "is_resting", "is_bottleneck", "is_paused")
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    WORKING_STATES_FIELD_NUMBER: _ClassVar[int]
+    SHARES_WORKING_STATE_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FIELD_NUMBER: _ClassVar[int]
+    RUNNING_FIELD_NUMBER: _ClassVar[int]
+    DELAYED_FIELD_NUMBER: _ClassVar[int]
+    WORKERS_FIELD_NUMBER: _ClassVar[int]
+    LONGEST_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    WAITED_FIELD_NUMBER: _ClassVar[int]
+    WORKED_FIELD_NUMBER: _ClassVar[int]
+    SUCCEEDED_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
+    DEAD_FIELD_NUMBER: _ClassVar[int]
+    COMPLETED_FIELD_NUMBER: _ClassVar[int]
+    ROUTES_FIELD_NUMBER: _ClassVar[int]
+    ROUTED_ELSEWHERE_FIELD_NUMBER: _ClassVar[int]
+    IS_RESTING_FIELD_NUMBER: _ClassVar[int]
+    IS_BOTTLENECK_FIELD_NUMBER: _ClassVar[int]
+    IS_PAUSED_FIELD_NUMBER: _ClassVar[int]
+    queue: str
+    state: str
+    working_states: _containers.RepeatedScalarFieldContainer[str]
+    shares_working_state: bool
+    waiting: int
+    running: int
+    delayed: int
+    workers: int
+    longest_wait_ms: int
+    waited: Lengths
+    worked: Lengths
+    succeeded: int
+    failed: int
+    dead: int
+    completed: int
+    routes: _containers.RepeatedCompositeFieldContainer[PipelineRoute]
+    routed_elsewhere: int
+    is_resting: bool
+    is_bottleneck: bool
+    is_paused: bool
+    def __init__(self, queue: _Optional[str] = ..., state: _Optional[str] = ..., working_states: _Optional[_Iterable[str]] = ..., shares_working_state: bool = ..., waiting: _Optional[int] = ..., running: _Optional[int] = ..., delayed: _Optional[int] = ..., workers: _Optional[int] = ..., longest_wait_ms: _Optional[int] = ..., waited: _Optional[_Union[Lengths, _Mapping]] = ..., worked: _Optional[_Union[Lengths, _Mapping]] = ..., succeeded: _Optional[int] = ..., failed: _Optional[int] = ..., dead: _Optional[int] = ..., completed: _Optional[int] = ..., routes: _Optional[_Iterable[_Union[PipelineRoute, _Mapping]]] = ..., routed_elsewhere: _Optional[int] = ..., is_resting: bool = ..., is_bottleneck: bool = ..., is_paused: bool = ...) -> None: ...
+
+class PipelineRoute(_message.Message):
+    __slots__ = ("stage", "count")
+    STAGE_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    stage: int
+    count: int
+    def __init__(self, stage: _Optional[int] = ..., count: _Optional[int] = ...) -> None: ...

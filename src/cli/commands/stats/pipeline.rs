@@ -132,11 +132,14 @@ fn departures(stages: &[PipelineStage], at: usize) -> Vec<String> {
         let direction = if to < at { "back to" } else { "to" };
         Some(match *queue == stage.queue {
             true => format!("{} {direction} {state}", route.count),
-            false => format!(
-                "{} {direction} {state} in {}",
-                route.count,
-                escape_name(queue)
-            ),
+            false => {
+                let tasks = if route.count == 1 { "task" } else { "tasks" };
+                format!(
+                    "{} next {tasks} in {} ({state})",
+                    route.count,
+                    escape_name(queue)
+                )
+            }
         })
     });
     let ends = [

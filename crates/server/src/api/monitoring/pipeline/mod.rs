@@ -136,13 +136,15 @@ impl Query<'_> {
         let has_workers = facts.workers != Some(0);
         facts.longest_wait_ms = age_ms(since_ns, self.now_ns);
         facts.is_resting = !has_workers
+            && facts.running == 0
             && match facts.waiting {
                 0 => !stage.is_claimed && is_custom_state(state),
                 _ => since_ns.is_none(),
             };
         facts.workers = (facts.workers).filter(|_| has_workers || self.roster.is_complete());
-        let control = self.view.controls().get(queue);
-        facts.is_paused = control.is_some_and(|control| control.settings.is_paused);
+        let controls = self.view.controls();
+        facts.is_paused = controls.is_state_paused(queue, state)
+            || controls.get(queue).is_some_and(|it| it.settings.is_paused);
         Ok(())
     }
 }

@@ -2,8 +2,6 @@
 import { number } from "../core/format.js";
 import { html } from "../core/html.js";
 
-/** A stage spans several rows of the grid, so that arrows arrive and leave at different heights. */
-export const ROWS_PER_STAGE = 3;
 /** More parallel arrows on one side would be unreadable. Each box also lists its routes as text. */
 const MAX_TRACKS = 5;
 
@@ -41,8 +39,7 @@ function assignTracks(routes) {
 
 /** @param {{ route: Route, kind: "next" | "skip" | "loop", track?: number }} props */
 function Arrow({ route: { from, to, count }, kind, track = 0 }) {
-  const [upper, lower] = [Math.min(from, to), Math.max(from, to)].map(at => at * ROWS_PER_STAGE + 1);
-  const gridRow = `${upper + ROWS_PER_STAGE - 1} / ${kind === "next" ? lower : lower + 1}`;
+  const gridRow = `${Math.min(from, to) + 1} / ${Math.max(from, to) + 1}`;
   return html`<div class=${`arrow ${kind} ${count ? "" : "unused"}`} style=${{ gridRow, "--tracks": `${track + 1}` }} />`;
 }
 

@@ -2,7 +2,6 @@
 import { link } from "../core/components.js";
 import { count, countOrDash, duration, micros, number, percent } from "../core/format.js";
 import { html } from "../core/html.js";
-import { ROWS_PER_STAGE } from "./pipeline-arrows.js";
 
 /** @typedef {import("./pipeline-types.js").Stage} Stage */
 
@@ -40,13 +39,14 @@ function Departures({ stages, at }) {
   const { queue, state, routes = [], routedElsewhere, completed, dead } = stages[at];
   const texts = routes.map(route => {
     const [to, isLoop] = [stages[number(route.stage)], number(route.stage) < at];
-    const name = to.queue === queue ? to.state : `${to.state} in ${to.queue}`;
-    return html`<span class=${isLoop ? "warning" : ""}><b>${count(route.count)}</b> ${isLoop ? "back to" : "to"} ${name}</span>`;
+    const nextTasks = `next ${route.count === "1" ? "task" : "tasks"} in ${to.queue} ›`;
+    const direction = to.queue !== queue ? nextTasks : isLoop ? "back to" : "to";
+    return html`<span class=${isLoop ? "warning" : ""}><b>${count(route.count)}</b> ${direction} ${to.state}</span>`;
   });
   const deadTasks = link("tasks", "", { queue, stage: state, stands: "dead" });
   return html`<p class="departures">
-    ${texts}${routedElsewhere && html`<span><b>${count(routedElsewhere)}</b> to other stages</span>`}
     ${completed && html`<span><b>${count(completed)}</b> completed</span>`}
+    ${texts}${routedElsewhere && html`<span><b>${count(routedElsewhere)}</b> to other stages</span>`}
     ${dead && html`<span><a class="hot" href=${deadTasks}><b>${count(dead)}</b> became dead</a></span>`}
   </p>`;
 }
@@ -55,7 +55,7 @@ function Departures({ stages, at }) {
 export function StageBox({ stages, at, queue }) {
   const stage = stages[at];
   const classes = `stage ${stage.isBottleneck ? "bottleneck" : ""} ${stage.isResting ? "resting" : ""}`;
-  return html`<li class=${classes} style=${{ gridRow: `${at * ROWS_PER_STAGE + 1} / span ${ROWS_PER_STAGE}` }}>
+  return html`<li class=${classes} style=${{ gridRow: `${at + 1}` }}>
     <div>
       <h4>
         ${stage.queue !== queue && html`<a href=${link("queue", stage.queue)}>${stage.queue}</a>${" › "}`}

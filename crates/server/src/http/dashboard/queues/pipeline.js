@@ -26,6 +26,7 @@ export function Pipeline({ queue }) {
   const { data, error } = usePolled(load, [queue, minutes], 5000);
   /** @type {import("./pipeline-types.js").Stage[]} */
   const stages = data?.stages ?? [];
+  const bottleneck = stages.find(stage => stage.isBottleneck);
   /** @param {{ currentTarget: HTMLSelectElement }} event */
   const select = event => setMinutes(Number(event.currentTarget.value));
   return html`<section aria-label="Pipeline">
@@ -40,6 +41,10 @@ export function Pipeline({ queue }) {
       <span class="soft">Tasks and workers are current. Median times, failures and routes cover the period.</span>
     </div>
     <${ErrorBanner} error=${error} />
+    ${
+      bottleneck &&
+      html`<p>Tasks wait longest in <b>${bottleneck.queue !== queue && `${bottleneck.queue} › `}${bottleneck.state}</b>.</p>`
+    }
     <${CompletionTime} times=${data?.completionTime} />
     <div class="pipeline">
       <ol aria-label="Stages">
