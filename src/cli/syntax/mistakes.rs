@@ -10,12 +10,13 @@ use super::suggestions;
 use crate::store::rows::Statuses;
 
 /// Read-only commands that take `--queue`, and so may also be given the queue as an argument.
-const QUEUE_FILTERS: [&str; 7] = [
+const QUEUE_FILTERS: [&str; 8] = [
     "task list",
     "dead list",
     "dead causes",
     "queue counts",
     "stats queues",
+    "stats pipeline",
     "stats history",
     "worker list",
 ];

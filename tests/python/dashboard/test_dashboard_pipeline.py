@@ -41,4 +41,6 @@ def test_moves_are_successes_of_queues_functions_and_workers(orders, open_page):
     expect(page.get_by_role("region", name="Functions")).to_contain_text("20%")
     expect(page.locator(".u-legend").first).to_contain_text("Moved to another stage")
     page.get_by_role("main").get_by_role("link", name="Workers").click()
-    expect(page.get_by_role("region", name="Activity").get_by_role("cell")).to_contain_text(["new-worker", "5", "4", "1"])
+    activity = page.get_by_role("region", name="Activity")
+    expect(activity.get_by_role("columnheader")).to_contain_text(["Claimed", "Completed", "Moved", "Failed"])
+    expect(activity).to_contain_text("5–41–")

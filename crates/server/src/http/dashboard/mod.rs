@@ -30,6 +30,7 @@ macro_rules! files {
 }
 
 files! {
+    STYLE "queues/pipeline.css";
     STYLE "style.css";
     STYLE "vendor/uplot.css";
     SCRIPT "app.js";

@@ -30,6 +30,7 @@ export function Pipeline({ queue }) {
   /** @param {{ currentTarget: HTMLSelectElement }} event */
   const select = event => setMinutes(Number(event.currentTarget.value));
   return html`<section aria-label="Pipeline">
+    <link rel="stylesheet" href="queues/pipeline.css" />
     <h3>Pipeline</h3>
     <div class="row">
       <label class="inline">
