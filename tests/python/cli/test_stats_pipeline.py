@@ -126,6 +126,7 @@ def test_table_fits_80_columns_and_counts_moves_as_successes(orders, clock):
     clock.advance(120)
     orders.complete("awaiting-payment", nextTask={"queue": "mail"})
     orders.claim("new")
+    orders.submit("waiting-for-the-customers-confirmation")
 
     def text(*command):
         return Cli(orders.server.port).run(*command, "-q", "orders").stdout.decode()

@@ -15,6 +15,8 @@ use crate::proto::v1alpha1::*;
 
 /// The remarks below a stage are wrapped at this width, because a table would truncate them.
 const REMARK_WIDTH: usize = 80;
+/// A longer name gets a line of its own, so that the other columns still fit.
+const MAX_NAME_WIDTH: usize = 24;
 
 /// Show a queue's stages in pipeline order, and its bottleneck
 ///
@@ -70,7 +72,11 @@ fn format_pipeline(response: &GetPipelineResponse) -> String {
         if at > 0 && stage.queue != stages[at - 1].queue {
             rows.push(vec![format!("queue {}:", escape_name(&stage.queue))]);
         }
-        rows.push(stage_row(stage));
+        let mut row = stage_row(stage);
+        if row[0].chars().count() > MAX_NAME_WIDTH {
+            rows.push(vec![std::mem::take(&mut row[0])]);
+        }
+        rows.push(row);
         rows.extend(remark_rows(remarks(stage)));
         rows.extend(remark_rows(departures(stages, at)));
     }
