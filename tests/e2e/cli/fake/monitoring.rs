@@ -57,7 +57,7 @@ fn cause(text: &str, dead: i64) -> Cause {
     let queues = queues.map(|(queue, dead)| CauseInQueue {
         queue: queue.to_owned(),
         dead,
-        retried: 0,
+        ..CauseInQueue::default()
     });
     let tenants = CauseValues {
         key: "tenant".to_owned(),

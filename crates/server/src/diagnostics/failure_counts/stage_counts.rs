@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::entry::FailureEntry;
-use crate::store::rows::{DEFAULT_STATES, Name};
+use crate::store::rows::{DEFAULT_STATES, Name, is_custom_state};
 
 /// The dead and retried tasks of each stage. The default stage is not stored, so most queues need no memory.
 #[derive(Default)]
@@ -11,7 +11,7 @@ pub struct StageCounts(BTreeMap<Name, (u64, u64)>);
 
 impl StageCounts {
     pub(super) fn change(&mut self, task: &FailureEntry, by: i64) {
-        if task.stage == DEFAULT_STATES.0 {
+        if !is_custom_state(&task.stage) {
             return;
         }
         let (dead, retried) = self.0.entry(task.stage.clone()).or_default();

@@ -7,8 +7,7 @@ import { html } from "../core/html.js";
 
 const MAX_LISTED = 5;
 
-/** @param {string} [stage] */
-export const isCustomStage = stage => Boolean(stage) && stage !== "submitted";
+export const isCustomStage = (stage = "") => !["", "submitted", "submitted-working", "dead"].includes(stage);
 
 /** @param {{ queue: string, stage: string }} props */
 export const StageLink = ({ queue, stage }) => html`<a href=${link("tasks", "", { queue, stage })}>${stage}</a>`;
