@@ -333,6 +333,8 @@ async fn write_through_a_removed_node_is_rejected_and_has_no_effect() {
         (code == 503 && reason.contains("was removed")).then_some(())
     })
     .await;
+    let status = cluster.run_command(removed, &["status"]).await;
+    assert!(format!("{status:?}").contains("was removed"), "{status:?}");
     let (_, task_count) = cluster.api(leader).queues().await.unwrap();
     assert_eq!(task_count, 0);
 

@@ -359,7 +359,7 @@ def test_prune_needs_confirmation_and_keeps_what_is_not_the_files(sh: Settings, 
 
 def test_pauses_survive_changes(sh: Settings) -> None:
     sh.apply(SAMPLE)
-    pauses = ["queue pause mail --reason why", "queue pause mail --function send", "schedule pause nightly"]
+    pauses = ["queue pause mail --reason why", "queue pause mail --function send", "queue pause mail --state paid", "schedule pause nightly"]
     pauses += [f"limit pause {limit} --indefinitely" for limit in ("calls", "calls --key acme", "mail-rate-limit")]
     for pause in pauses:
         sh(pause)
@@ -368,6 +368,7 @@ def test_pauses_survive_changes(sh: Settings) -> None:
     assert "3 updated" in sh.apply(changed)
     queue = sh.queue("mail")
     assert (queue["pause_reason"], len(queue["paused_functions"]), sh.schedule("nightly")["paused"]) == ("why", 1, True)
+    assert [pause["state"] for pause in queue["paused_states"]] == ["paid"] and "paid" not in sh.export()
     paused = {(use["limit"], use["key"]) for use in sh("limit list")["uses"] if use["paused_until"]}
     assert paused == {("calls", ""), ("calls", "acme"), ("mail-rate-limit", "")}
 
