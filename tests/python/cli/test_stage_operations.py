@@ -96,7 +96,8 @@ def test_dead_tasks_name_their_stage(sh):
 
 
 def test_incident_of_a_dead_task_names_its_stage(sh):
-    sh.dead_order("paid")
+    sh.order("paid")
+    sh("task update-many -q orders --state paid --new-state dead")
     until(lambda: "1 task is dead in orders (stage paid)" in sh.text("overview"))
 
 
