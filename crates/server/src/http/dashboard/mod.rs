@@ -30,6 +30,7 @@ macro_rules! files {
 }
 
 files! {
+    STYLE "queues/pipeline.css";
     STYLE "style.css";
     STYLE "vendor/uplot.css";
     SCRIPT "app.js";
@@ -57,9 +58,13 @@ files! {
     SCRIPT "queues/function-pauses.js";
     SCRIPT "queues/functions.js";
     SCRIPT "queues/groups.js";
+    SCRIPT "queues/pipeline.js";
+    SCRIPT "queues/pipeline-arrows.js";
+    SCRIPT "queues/pipeline-stage.js";
     SCRIPT "queues/queue.js";
     SCRIPT "queues/queues.js";
     SCRIPT "queues/settings-form.js";
+    SCRIPT "queues/stage-pauses.js";
     SCRIPT "tasks/arguments.js";
     SCRIPT "tasks/bulk-progress.js";
     SCRIPT "tasks/bulk.js";
@@ -72,6 +77,9 @@ files! {
     SCRIPT "tasks/last-error.js";
     SCRIPT "tasks/log.js";
     SCRIPT "tasks/scan.js";
+    SCRIPT "tasks/stage-path.js";
+    SCRIPT "tasks/stages.js";
+    SCRIPT "tasks/state-change.js";
     SCRIPT "tasks/status.js";
     SCRIPT "tasks/status-tabs.js";
     SCRIPT "tasks/steps.js";

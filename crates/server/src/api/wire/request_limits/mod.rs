@@ -36,7 +36,7 @@ const MAX_NAMESPACES: usize = 8;
 const MAX_TRIGGER_ENTRIES: usize = 1000;
 
 /// The maximum number of entries for each repeated field and map in a request.
-const ENTRY_LIMITS: [(&str, usize); 40] = [
+const ENTRY_LIMITS: [(&str, usize); 41] = [
     ("FindTasksRequest.ids", MAX_FOUND_IDS),
     ("FinishAttemptRequest.tasks", MAX_FURTHER_TASKS),
     ("FinishAttemptRequest.records", MAX_NAMESPACES),
