@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::queue::base::interned_names;
 use crate::store::View;
 use crate::store::rows::Name;
-use crate::store::stats::{Histogram, Resolution, SlotKey, SubjectKind, Window};
+use crate::store::stats::{Histogram, Resolution, SlotKey, StatsCell, SubjectKind, Window};
 
 /// Processing counts as slower if it takes this many times as long as before.
 pub(super) const SLOWDOWN_FACTOR: u64 = 3;
@@ -64,20 +64,12 @@ pub fn analyze(
         .window(0, minutes.begin_ns(), now_ns, Some(Resolution::Hour));
     let mut waits: BTreeMap<&Name, Vec<_>> = BTreeMap::new();
     for (slot, subject, cell) in rows(hours).chain(rows(minutes)) {
-        let longest_ns =
-            i64::try_from(cell.wait_times().max_us().saturating_mul(1000)).unwrap_or(0);
         let end_ns = match slot.resolution {
             Resolution::Minute => slot.end_ns().min(now_ns),
             _ => slot.end_ns().min(minutes.begin_ns()),
         };
-        if longest_ns >= LATE_AFTER_NS {
-            // The time of the claim within its minute is unknown.
-            let claimed_ns = (end_ns - LATE_AFTER_NS / 2).max(slot.begin_ns());
-            let began_ns = claimed_ns.saturating_sub(longest_ns).min(slot.begin_ns());
-            waits
-                .entry(&subject.queue)
-                .or_default()
-                .push((began_ns, end_ns));
+        if let Some(wait) = long_wait(slot, cell, end_ns) {
+            waits.entry(&subject.queue).or_default().push(wait);
         }
     }
     let late = queues.iter().map(|(queue, since_ns)| {
@@ -90,9 +82,18 @@ pub fn analyze(
     late.collect()
 }
 
+/// The start and end of a slot's longest wait, if that made its queue late.
+pub(super) fn long_wait(slot: SlotKey, cell: &StatsCell, end_ns: i64) -> Option<(i64, i64)> {
+    let longest_ns = i64::try_from(cell.wait_times().max_us().saturating_mul(1000)).unwrap_or(0);
+    // The time of the claim within its minute is unknown.
+    let claimed_ns = (end_ns - LATE_AFTER_NS / 2).max(slot.begin_ns());
+    let began_ns = claimed_ns.saturating_sub(longest_ns).min(slot.begin_ns());
+    (longest_ns >= LATE_AFTER_NS).then_some((began_ns, end_ns))
+}
+
 /// Extends the current wait backwards through the earlier long waits that overlap it, which are ordered by their end.
 /// Those are history, so the result stays the same while the queue's oldest tasks are claimed.
-fn start_of_delay(since_ns: i64, waits: &[(i64, i64)]) -> i64 {
+pub(super) fn start_of_delay(since_ns: i64, waits: &[(i64, i64)]) -> i64 {
     waits
         .iter()
         .rev()
@@ -106,7 +107,7 @@ fn start_of_delay(since_ns: i64, waits: &[(i64, i64)]) -> i64 {
 
 /// Finds the point in time at which the mean increases most. The median must increase too, so that a few slow tasks
 /// don't count as a slowdown.
-fn detect_slowdown(slots: &BTreeMap<SlotKey, Histogram>) -> Option<Slowdown> {
+pub(super) fn detect_slowdown(slots: &BTreeMap<SlotKey, Histogram>) -> Option<Slowdown> {
     let mut sum = Histogram::default();
     let from_last = slots.values().rev().map(|worked| {
         sum.merge(worked);

@@ -119,7 +119,7 @@ fn success_count(cell: &StatsCell) -> u64 {
     ];
     let otherwise = otherwise.map(|event| cell.count(event)).iter().sum::<u64>();
     let moved = left.saturating_sub(otherwise + cell.failures());
-    moved.max(cell.count(Event::Completed))
+    moved.max(cell.count(Event::Completed) + cell.count(Event::Moved))
 }
 
 type Slots = BTreeMap<u32, EpisodeCounts>;

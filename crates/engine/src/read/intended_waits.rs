@@ -32,7 +32,19 @@ impl<'a> IntendedWaits<'a> {
         let extras = &task.extras;
         let is_approval = extras.keeps_result
             && (extras.function().is_none() || extras.metadata.contains_key(QUESTION));
-        (is_approval || is_custom_state(state)) && !self.claimed().contains(&(&*task.queue, state))
+        (is_approval || is_custom_state(state)) && !self.is_claimed(&task.queue, state)
+    }
+
+    /// Whether a worker has ever claimed from a state.
+    pub fn is_claimed(&self, queue: &str, state: &str) -> bool {
+        self.claimed().contains(&(queue, state))
+    }
+
+    /// The states of a queue from which workers have ever claimed.
+    pub fn claimed_states<'s>(&'s self, queue: &'s str) -> impl Iterator<Item = &'s str> {
+        let claimed: &BTreeSet<(&str, &str)> = self.claimed();
+        let lanes = claimed.range((queue, "")..);
+        lanes.map_while(move |(other, state)| (*other == queue).then_some(*state))
     }
 
     fn claimed(&self) -> &BTreeSet<(&'a str, &'a str)> {
@@ -60,7 +72,7 @@ impl<'a> IntendedWaits<'a> {
             let first = lane_heads::waiting_tasks(self.view, queue, state)(None)?;
             let displaced = first.and_then(|task| return_state::displaced(self.view, &task));
             if let Some(displaced) = displaced.filter(|it| it.is_timed_out)
-                && !self.claimed().contains(&(queue, state))
+                && !self.is_claimed(queue, state)
             {
                 return Ok(Some((displaced.states.0, state.clone())));
             }

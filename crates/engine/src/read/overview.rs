@@ -106,6 +106,16 @@ pub struct QueueSummary {
     pub late: Option<(i64, DelayAnalysis)>,
 }
 
+impl QueueSummary {
+    /// The wait after which it is late.
+    pub fn late_after_ns(&self) -> i64 {
+        match self.settings.as_ref().map_or(0, |it| it.acceptable_wait_s) {
+            seconds @ 1..60 => seconds * 1_000_000_000,
+            _ => LATE_AFTER_NS,
+        }
+    }
+}
+
 impl OverviewSnapshot {
     /// Copies the data needed for the selection, with the events of the last hour, for one queue or for all.
     pub fn last_hour(view: &dyn View, now_ns: i64, only: Option<&Name>) -> Self {
@@ -328,13 +338,9 @@ impl Overview {
                 }
             }
             queue.waiting_since_ns = longest_wait::of_queue(view, &queue.name)?;
-            let late_after_ns = match control.map_or(0, |it| it.settings.acceptable_wait_s) {
-                seconds @ 1..60 => seconds * 1_000_000_000,
-                _ => LATE_AFTER_NS,
-            };
             let late_ns = queue
                 .waiting_since_ns
-                .filter(|at_ns| now_ns.saturating_sub(*at_ns) >= late_after_ns);
+                .filter(|at_ns| now_ns.saturating_sub(*at_ns) >= queue.late_after_ns());
             queue.late = late_ns.map(|since_ns| (since_ns, DelayAnalysis::default()));
             if queue.late.is_none() {
                 queue

@@ -37,6 +37,8 @@ const MAX_SCANNED_RUN_TASKS: usize = 500;
 pub struct WorkerLiveness {
     seen: BTreeMap<Name, i64>,
     worked: BTreeMap<Name, Histogram>,
+    /// The same by queue and working state.
+    stages: BTreeMap<Name, BTreeMap<Name, Histogram>>,
     /// The run times of the last week, so that a daily function has enough. `None` in earlier cluster versions.
     functions: Option<BTreeMap<Subject, Histogram>>,
 }
@@ -58,6 +60,9 @@ impl WorkerLiveness {
                 }
                 SubjectKind::Lane if cell.work_times().count() > 0 => {
                     let worked = signs.worked.entry(subject.queue.clone()).or_default();
+                    worked.merge(cell.work_times());
+                    let stages = signs.stages.entry(subject.queue.clone()).or_default();
+                    let worked = stages.entry(subject.state.clone()).or_default();
                     worked.merge(cell.work_times());
                 }
                 _ => {}
@@ -82,14 +87,21 @@ impl WorkerLiveness {
         signs
     }
 
-    /// The run times of a task's function or, if it has none, of its queue.
+    /// The run times of a task's function or, if it has none, of its stage. A function's run times mix those of all its
+    /// stages, so the slower of the two applies in a pipeline.
     fn run_times(&self, task: &Task) -> Option<&Histogram> {
-        match (&self.functions, task.extras.function()) {
-            (Some(functions), Some(name)) => {
-                functions.get(&Subject::function(task.queue.clone(), name.into()))
-            }
-            _ => self.worked.get(&task.queue),
+        let stages = self.stages.get(&task.queue);
+        let stage = stages.and_then(|stages| stages.get(&task.current_state));
+        let (Some(functions), Some(name)) = (&self.functions, task.extras.function()) else {
+            return stage;
+        };
+        let function = functions.get(&Subject::function(task.queue.clone(), name.into()))?;
+        if stages.is_none_or(|stages| stages.len() == usize::from(stage.is_some())) {
+            return Some(function);
         }
+        [function, stage?]
+            .into_iter()
+            .max_by_key(|it| it.quantile_us(99))
     }
 
     /// The median run time of such a task in microseconds, and the timestamp after which this one is overdue. `None`

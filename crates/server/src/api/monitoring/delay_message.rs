@@ -2,14 +2,17 @@
 
 use corndogs_clock::durations;
 
+use super::late_stages::LateStage;
+use super::stage_message::StageMessage;
+use super::worker_messages::{describe_load, describe_overdue, describe_slowdown};
 use crate::api::convert::formatting::{escape_bidi, format_count, format_list, format_number};
 use crate::api::convert::responses::saturating_i64;
-use crate::diagnostics::worker_roster::{OverdueTasks, QueueWorkers, Roster};
+use crate::diagnostics::worker_roster::{QueueWorkers, Roster};
 use crate::now::Now;
 use crate::proto::v1alpha1::{BacklogTrend, LimitUse};
 use crate::queue::limits::paused_functions;
 use crate::read::blocking_limits::{self, BlockingLimit};
-use crate::read::delay_analysis::{LATE_AFTER_NS, Slowdown};
+use crate::read::delay_analysis::LATE_AFTER_NS;
 use crate::read::intended_waits::IntendedWaits;
 use crate::read::overview::QueueSummary;
 use crate::store::rows::{Name, group_key};
@@ -28,6 +31,8 @@ pub struct Delay {
     pub is_function_paused: bool,
     /// When its longest wait for a worker began, unless all its tasks wait on purpose.
     pub unintended_since_ns: Option<i64>,
+    /// The late stages, if the queue is a pipeline.
+    pub stages: Vec<LateStage>,
     pub text: String,
 }
 
@@ -43,13 +48,14 @@ pub struct Blockers {
     /// The states from and to which a timeout has moved waiting tasks.
     moved_by_timeout: Option<(Name, Name)>,
     unintended_since_ns: Option<i64>,
+    stages: Vec<LateStage>,
 }
 
 impl Blockers {
     pub fn read(
         view: &dyn View,
         intended: &IntendedWaits,
-        queue: &QueueSummary,
+        (queue, stages): (&QueueSummary, Vec<LateStage>),
         now: Now,
     ) -> Result<Self, StoreError> {
         if queue.late.is_none() {
@@ -61,7 +67,11 @@ impl Blockers {
         let functions = paused_functions::waiting(view, name)?.into_iter();
         let functions = functions.filter(|(_, tasks)| *tasks > 0);
         Ok(Self {
-            unintended_since_ns: intended.longest_other(name, &queue.waiting_states)?,
+            unintended_since_ns: match stages.is_empty() {
+                true => intended.longest_other(name, &queue.waiting_states)?,
+                false => stages.iter().find(|it| it.counts).map(|it| it.since_ns),
+            },
+            stages,
             moved_by_timeout: intended.moved_by_timeout(name, &queue.waiting_states)?,
             holds: view.controls().holds().count(name),
             is_throttled: !limits.is_empty() && blocking_limits::blocks_all_tasks(view, name, now)?,
@@ -76,6 +86,12 @@ impl Blockers {
 
     fn paused_function_tasks(&self) -> u64 {
         self.functions.iter().map(|(_, tasks)| tasks).sum()
+    }
+
+    /// The waiting tasks of the stages whose wait is intended.
+    fn exempt_tasks(&self) -> u64 {
+        let exempt = self.stages.iter().filter(|stage| !stage.counts);
+        exempt.map(|stage| stage.tasks).sum()
     }
 
     fn describe_functions(&self) -> String {
@@ -123,36 +139,25 @@ impl DelayContext<'_> {
         let Some((since_ns, analysis)) = &queue.late else {
             return Delay::default();
         };
-        let max_in_flight = queue.settings.as_ref().map_or(0, |it| it.max_in_flight);
-        let is_function_paused = blockers.paused_function_tasks() >= queue.tasks.waiting.max(1);
+        let waiting = queue.tasks.waiting.saturating_sub(blockers.exempt_tasks());
+        let is_function_paused = blockers.paused_function_tasks() >= waiting.max(1);
         let mut facts = vec![blockers.describe_functions()];
         if queue.needs.contains(&"paused") {
             facts.push("the queue is paused".to_owned());
         } else if !is_function_paused {
-            facts.push(describe_blocking_limits(&blockers.limits));
-            if (1..=queue.tasks.in_flight + blockers.holds).contains(&max_in_flight) {
-                facts.push(format!(
-                    "its concurrency limit of {max_in_flight} is reached"
-                ));
-            }
-            if blockers.holds > 0 {
-                facts.push(format!(
-                    "keys or limits are held by {}",
-                    format_count(blockers.holds, "hung handler")
-                ));
-            }
-            let limits = describe_limits(queue);
-            let is_unexplained = facts.iter().all(String::is_empty);
-            facts.extend([self.describe_workers(queue, is_unexplained), limits]);
+            facts.extend(self.describe_causes(queue, &blockers));
         }
         facts.extend(blockers.moved_by_timeout.as_ref().map(|(from, to)| {
             format!(
                 "their timeout moved waiting tasks from {from} to {to}, so requeue that state, and submit with claim_timeout instead of timeout to limit only the lease"
             )
         }));
-        facts.extend(analysis.slower.map(|it| describe_slowdown(it, self.now_ns)));
+        let slower = analysis.slower.filter(|_| blockers.stages.is_empty());
+        facts.extend(slower.map(|it| describe_slowdown(it, self.now_ns)));
         let trend =
             trend(queue, self.now_ns).filter(|it| it.added_per_minute + it.finished_per_minute > 0);
+        // Resting tasks never finish, so they would make every backlog grow.
+        let trend = trend.filter(|_| blockers.exempt_tasks() == 0);
         facts.extend(trend.map(|trend| format!("the backlog is {}", trend.text)));
         facts.retain(|fact| !fact.is_empty());
         // An approval that has waited for days must not inflate the delay of the other tasks.
@@ -171,9 +176,42 @@ impl DelayContext<'_> {
             paused_limit_tasks: blockers.paused_limit_tasks,
             unintended_since_ns: blockers.unintended_since_ns,
             limits: blockers.limits,
+            stages: blockers.stages,
             is_function_paused,
             text,
         }
+    }
+
+    /// Describes the limits and the workers of a queue that is not paused.
+    fn describe_causes(&self, queue: &QueueSummary, blockers: &Blockers) -> Vec<String> {
+        let max_in_flight = queue.settings.as_ref().map_or(0, |it| it.max_in_flight);
+        let mut facts = vec![describe_blocking_limits(&blockers.limits)];
+        if (1..=queue.tasks.in_flight + blockers.holds).contains(&max_in_flight) {
+            facts.push(format!(
+                "its concurrency limit of {max_in_flight} is reached"
+            ));
+        }
+        if blockers.holds > 0 {
+            let handlers = format_count(blockers.holds, "hung handler");
+            facts.push(format!("keys or limits are held by {handlers}"));
+        }
+        let is_limited = facts.iter().any(|fact| !fact.is_empty());
+        if blockers.stages.is_empty() {
+            let is_unexplained = !is_limited && blockers.paused_function_tasks() == 0;
+            facts.push(self.describe_workers(queue, is_unexplained));
+        } else {
+            let has_backlog = blockers.stages.iter().any(|stage| stage.counts);
+            let late = blockers.stages.iter().filter(|it| it.counts == has_backlog);
+            let message = StageMessage {
+                queue: &queue.name,
+                roster: self.roster,
+                is_limited,
+                now_ns: self.now_ns,
+            };
+            facts.extend(message.describe(&late.collect::<Vec<_>>()));
+        }
+        facts.push(describe_limits(queue));
+        facts
     }
 
     fn describe_workers(&self, queue: &QueueSummary, is_unexplained: bool) -> String {
@@ -228,43 +266,6 @@ impl DelayContext<'_> {
         }
         text
     }
-}
-
-fn describe_load(workers: &QueueWorkers) -> String {
-    let load = match (workers.connected, workers.busy) {
-        (1, 1) => "its only worker is busy".to_owned(),
-        (1, _) => "its only worker has free slots".to_owned(),
-        (2, 2) => "both workers are busy".to_owned(),
-        (all, busy) if all == busy => format!("all {all} workers are busy"),
-        (all, busy) => format!("{} of its {all} workers could take more tasks", all - busy),
-    };
-    match workers.abandoned_slots {
-        0 => load,
-        slots => format!(
-            "{load}; abandoned handlers occupy {} until they return or their worker restarts",
-            format_count(slots, "slot")
-        ),
-    }
-}
-
-/// Describes the tasks that run for much longer than usual.
-pub fn describe_overdue(overdue: &OverdueTasks, now_ns: i64) -> String {
-    let who = match (overdue.worker.as_str(), overdue.workers) {
-        ("", 1) => "an unnamed worker has".to_owned(),
-        (name, 1) => format!("worker {name} has"),
-        (_, workers) => format!("{workers} workers have"),
-    };
-    format!(
-        "{who} held {} for {}{}; {} usually takes {}",
-        format_count(overdue.tasks, "task"),
-        if overdue.tasks > 1 { "up to " } else { "" },
-        durations::approximate(now_ns.saturating_sub(overdue.longest.claim_time)),
-        match &*overdue.longest.function {
-            "" => "a task",
-            function => function,
-        },
-        durations::approximate(overdue.longest.usual_us.saturating_mul(1000)),
-    )
 }
 
 /// How the backlog of a late queue develops.
@@ -345,24 +346,6 @@ fn describe_limits(queue: &QueueSummary) -> String {
     }
 }
 
-/// Describes an increase in run time.
-pub fn describe_slowdown(slowdown: Slowdown, now_ns: i64) -> String {
-    let Slowdown {
-        since_ns,
-        before_us,
-        now_us,
-    } = slowdown;
-    let us = |us: u64| {
-        durations::approximate(i64::try_from(us).unwrap_or(i64::MAX).saturating_mul(1000))
-    };
-    let since = durations::approximate(now_ns.saturating_sub(since_ns));
-    format!(
-        "run time rose from {} to {} about {since} ago",
-        us(before_us),
-        us(now_us)
-    )
-}
-
 fn describe_blocking_limits(blocking: &[BlockingLimit]) -> String {
     let limits = blocking.iter().take(3).map(|blocking| {
         let of = if blocking.key.is_empty() { "" } else { " for " };
@@ -374,49 +357,14 @@ fn describe_blocking_limits(blocking: &[BlockingLimit]) -> String {
         let (name, key) = (&*blocking.limit.name, group_key::to_text(&blocking.key));
         format!("{name:?}{of}{key}, which is {state}")
     });
-    let limits: Vec<String> = limits.collect();
+    let mut limits: Vec<String> = limits.collect();
+    // One limit can block several stages.
+    limits.dedup();
     match limits.is_empty() {
         true => String::new(),
         false => format!(
             "its next task is blocked by the limit {}",
             limits.join(", and by ")
         ),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn load_distinguishes_busy_workers_from_those_with_free_slots() {
-        for (connected, busy, message) in [
-            (1, 1, "its only worker is busy"),
-            (1, 0, "its only worker has free slots"),
-            (3, 3, "all 3 workers are busy"),
-            (3, 1, "2 of its 3 workers could take more tasks"),
-        ] {
-            assert_eq!(
-                describe_load(&QueueWorkers {
-                    connected,
-                    busy,
-                    ..QueueWorkers::default()
-                }),
-                message
-            );
-        }
-    }
-
-    #[test]
-    fn a_slowdown_is_reported_with_both_medians() {
-        let slowdown = Slowdown {
-            since_ns: 0,
-            before_us: 200_000,
-            now_us: 3_500_000,
-        };
-        assert_eq!(
-            describe_slowdown(slowdown, 61_000_000_000),
-            "run time rose from 200 ms to 3.5 s about 1 min ago"
-        );
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tonic::Status;
 
 use super::delay_message::{Blockers, Delay, DelayContext};
+use super::late_stages;
 use crate::access::{Caller, RoleScope};
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
@@ -49,16 +50,17 @@ pub async fn read(
     let look = |view: &dyn View| {
         let overview = chosen.with_details(view, now_ns)?;
         let intended = IntendedWaits::new(view);
-        let holds = overview
-            .queues
-            .iter()
-            .map(|queue| Blockers::read(view, &intended, queue, now));
+        let mut stages = late_stages::read(view, &intended, (&overview.queues, roster), now_ns)?;
+        let holds = overview.queues.iter().map(|queue| {
+            let stages = stages.remove(&queue.name).unwrap_or_default();
+            Blockers::read(view, &intended, (queue, stages), now)
+        });
         let holds = holds.collect::<Result<Vec<_>, _>>()?;
         let is_late = overview.queues.iter().any(|queue| queue.late.is_some());
         let unused = is_late.then(|| unused_queues(view, roster, caller));
         Ok::<_, StoreError>((overview, holds, unused.unwrap_or_default()))
     };
-    let (overview, limits, unused_queues) = node.read(look).await.map_err(to_status)?;
+    let (mut overview, limits, unused_queues) = node.read(look).await.map_err(to_status)?;
     let context = DelayContext {
         roster,
         unused_queues,
@@ -66,9 +68,15 @@ pub async fn read(
         now_ns,
     };
     let delays = overview.queues.iter().zip(limits);
-    let delays = delays
+    let delays: Vec<_> = delays
         .map(|(queue, limits)| context.explain(queue, limits))
         .collect();
+    for (queue, delay) in overview.queues.iter_mut().zip(&delays) {
+        // Tasks that rest in a final state never finish, so their number always grows.
+        if !delay.stages.is_empty() && delay.unintended_since_ns.is_none() {
+            queue.needs.retain(|need| *need != "growing");
+        }
+    }
     Ok((overview, delays))
 }
 

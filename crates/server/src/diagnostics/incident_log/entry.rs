@@ -11,6 +11,7 @@ use crate::store::StoreError;
 pub const MINUTE_NS: i64 = 60_000_000_000;
 pub const DAY_NS: i64 = 24 * 60 * MINUTE_NS;
 pub const MAX_EPISODE_CAUSES: usize = 10;
+const STAGE_PART: &str = " in the stage ";
 const MAX_ERROR_BYTES: usize = 300;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -33,6 +34,14 @@ pub struct Part {
     /// Follows the number in a sentence, as in `dead with “timeout” in mail`. Empty for all of the incident's tasks.
     pub name: String,
     pub tasks: u64,
+}
+
+impl Part {
+    /// The tasks of one stage, as in `waiting in the stage paid`.
+    pub fn of_stage(what: &str, state: &str, tasks: u64) -> Self {
+        let name = format!("{what}{STAGE_PART}{}", state.escape_debug());
+        Self { name, tasks }
+    }
 }
 
 impl Deref for Entry {
@@ -109,6 +118,10 @@ impl Entry {
             self.notify_after = self.notify_after.or(backlog.notify_after);
             let (name, tasks) = ("waiting".to_owned(), backlog.tasks.unsigned_abs());
             self.parts.push(Part { name, tasks });
+            let stages = backlog.parts.into_iter();
+            self.parts
+                .extend(stages.filter(|it| it.name.contains(STAGE_PART)));
+            self.lingering.extend(backlog.lingering);
         }
     }
 

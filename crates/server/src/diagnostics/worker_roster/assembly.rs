@@ -13,6 +13,8 @@ const DRAINING: &str = "draining";
 pub const DISCONNECTED: &str = "disconnected";
 /// How long a polling worker counts as connected after a claim.
 const POLLING_GRACE_NS: i64 = 30_000_000_000;
+/// A worker that sleeps between its claims may still attend its stage for this long.
+const POLLING_INTERVAL_NS: i64 = 90_000_000_000;
 
 /// The workers of the cluster.
 #[derive(Default)]
@@ -21,6 +23,8 @@ pub struct Roster {
     pub workers: Vec<ConnectedWorker>,
     /// The queues that have a connected worker.
     pub queues: BTreeMap<String, QueueWorkers>,
+    /// The queues and states that a worker has polled lately, even if it no longer counts as connected.
+    polled: BTreeSet<(String, String)>,
     pub missing_nodes: Vec<u64>,
     pub is_truncated: bool,
     pub read_at: i64,
@@ -41,6 +45,10 @@ pub struct QueueWorkers {
     pub overdue: Option<OverdueTasks>,
     /// The number of tasks of each worker's most common function, by queue and function.
     pub running: BTreeMap<(String, String), u64>,
+    /// The tasks that they hold.
+    pub tasks: u64,
+    /// The same for the workers of each of the queue's stages.
+    pub stages: BTreeMap<String, QueueWorkers>,
 }
 
 /// The tasks of a queue that have run for much longer than usual.
@@ -57,6 +65,8 @@ pub struct OverdueTasks {
 #[derive(Default)]
 struct Workers {
     all: Vec<ConnectedWorker>,
+    /// The positions of its tasks, for each worker's position, queue and stage.
+    stages: BTreeMap<(usize, String, String), Vec<usize>>,
     by_identity: HashMap<(String, String), usize>,
     by_session: HashMap<String, usize>,
     polling_by_name_and_queue: HashMap<(String, String), usize>,
@@ -93,6 +103,7 @@ impl Roster {
         });
         let mut workers = Workers::default();
         for (node_id, report) in reports {
+            roster.note_poll(&report);
             workers.add_report(node_id, report, now_ns);
         }
         tasks.leases.sort_by_key(|lease| lease.task.claim_time);
@@ -110,6 +121,17 @@ impl Roster {
                 roster.count(worker);
             }
         }
+        for ((at, queue, state), tasks) in workers.stages {
+            let worker = &workers.all[at];
+            if let Some(sum) = roster
+                .queues
+                .get_mut(&queue)
+                .filter(|_| worker.status != DISCONNECTED)
+            {
+                let tasks = tasks.iter().map(|at| &worker.tasks[*at]);
+                sum.stages.entry(state).or_default().add(worker, tasks);
+            }
+        }
         roster.workers = workers.all;
         roster
             .workers
@@ -120,6 +142,31 @@ impl Roster {
     /// A worker's position in the roster.
     pub fn sort_key(worker: &ConnectedWorker) -> [&str; 3] {
         [&worker.name, &worker.instance, &worker.address]
+    }
+
+    /// The connected workers of a stage, if it has any.
+    pub fn stage(&self, queue: &str, state: &str) -> Option<&QueueWorkers> {
+        self.queues.get(queue)?.stages.get(state)
+    }
+
+    /// Whether a stage has a worker that is connected, or sleeps between two claims.
+    pub fn is_attended(&self, queue: &str, state: &str) -> bool {
+        self.stage(queue, state).is_some() || self.polled.contains(&(queue.into(), state.into()))
+    }
+
+    fn note_poll(&mut self, report: &WorkerPresence) {
+        let is_recent = self.read_at - report.last_seen_ns < POLLING_INTERVAL_NS;
+        if let Some(worker) = report
+            .worker
+            .as_ref()
+            .filter(|it| is_recent && it.session.is_empty())
+        {
+            let stages = worker
+                .queues
+                .iter()
+                .map(|queue| (queue.clone(), worker.state.clone()));
+            self.polled.extend(stages);
+        }
     }
 
     /// Whether no worker can be missing.
@@ -161,28 +208,40 @@ impl Roster {
                     .entry((its_queue.clone(), function.clone()))
                     .or_default() += tasks;
             }
-            sum.connected += 1;
-            sum.busy += u64::from(
-                worker.running + worker.abandoned_slots >= worker.slots.max(1)
-                    || worker.status == DRAINING,
-            );
-            sum.idle_push += u64::from(worker.running == 0 && worker.client.ends_with("+push"));
-            sum.abandoned_slots += worker.abandoned_slots.unsigned_abs();
             sum.states.extend(worker.states.iter().cloned());
-            let mut tasks = worker
-                .tasks
-                .iter()
-                .filter(|task| task.is_overdue && task.queue == *queue);
-            let Some(longest) = tasks.next() else {
-                continue;
-            };
-            let overdue = sum.overdue.get_or_insert_default();
-            if overdue.workers == 0 || longest.claim_time < overdue.longest.claim_time {
-                (overdue.longest, overdue.worker) = (longest.clone(), worker.name.clone());
-            }
-            overdue.workers += 1;
-            overdue.tasks += 1 + tasks.count() as u64;
+            sum.add(
+                worker,
+                worker.tasks.iter().filter(|task| task.queue == *queue),
+            );
         }
+    }
+}
+
+impl QueueWorkers {
+    /// Counts a worker with its tasks of this queue or stage, the longest running first.
+    fn add<'a>(
+        &mut self,
+        worker: &ConnectedWorker,
+        tasks: impl Iterator<Item = &'a RunningTask> + Clone,
+    ) {
+        self.connected += 1;
+        self.busy += u64::from(
+            worker.running + worker.abandoned_slots >= worker.slots.max(1)
+                || worker.status == DRAINING,
+        );
+        self.idle_push += u64::from(worker.running == 0 && worker.client.ends_with("+push"));
+        self.abandoned_slots += worker.abandoned_slots.unsigned_abs();
+        self.tasks += tasks.clone().count() as u64;
+        let mut tasks = tasks.filter(|task| task.is_overdue);
+        let Some(longest) = tasks.next() else {
+            return;
+        };
+        let overdue = self.overdue.get_or_insert_default();
+        if overdue.workers == 0 || longest.claim_time < overdue.longest.claim_time {
+            (overdue.longest, overdue.worker) = (longest.clone(), worker.name.clone());
+        }
+        overdue.workers += 1;
+        overdue.tasks += 1 + tasks.count() as u64;
     }
 }
 
@@ -252,6 +311,10 @@ impl Workers {
         }
         // A process that was restarted under the same name no longer listens to its old queues.
         if status != DISCONNECTED || worker.status == DISCONNECTED {
+            for queue in &described.queues {
+                let stage = (at, queue.clone(), described.state.clone());
+                self.stages.entry(stage).or_default();
+            }
             worker.queues.extend(described.queues);
             worker.states.push(described.state);
         }
@@ -301,6 +364,11 @@ impl Workers {
         worker.last_seen = worker.last_seen.max(lease.renewed_ns);
         worker.queues.push(lease.task.queue.clone());
         worker.states.push(lease.state.to_string());
+        let stage = (at, lease.task.queue.clone(), lease.state.to_string());
+        self.stages
+            .entry(stage)
+            .or_default()
+            .push(worker.tasks.len());
         worker.running += 1;
         worker.tasks.push(lease.task);
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use corndogs_clock::durations;
 use tonic::Status;
 
-use super::stalls;
+use super::{failure_message, stage_backlogs, stalls};
 use crate::api::convert::formatting;
 use crate::api::convert::responses::saturating_i64;
 use crate::api::monitoring::delay_message::{Delay, estimate_drain_time};
@@ -56,12 +56,20 @@ impl AcceptableWaits {
     }
 
     /// The longest wait that counts: any wait if the queue has its own setting, and otherwise only an unintended one.
-    fn waited_ns(&self, queue: &QueueSummary, delay: &Delay, now_ns: i64) -> Option<i64> {
+    fn waited_ns(
+        &self,
+        queue: &QueueSummary,
+        delay: &Delay,
+        roster: &Roster,
+        now_ns: i64,
+    ) -> Option<i64> {
         let since_ns = match self.queues.get(&*queue.name) {
             Some(..=0) => None,
-            Some(_) => queue.waiting_since_ns,
-            None if is_throttled_on_purpose(queue, delay) => None,
-            None => delay.unintended_since_ns,
+            Some(_) if delay.stages.is_empty() => queue.waiting_since_ns,
+            None if is_throttled_on_purpose(queue, delay) => {
+                stage_backlogs::stopped_since_ns(queue, &delay.stages, roster)
+            }
+            _ => delay.unintended_since_ns,
         };
         since_ns.map(|since_ns| now_ns - since_ns)
     }
@@ -115,14 +123,18 @@ pub fn add(
         one.done_at = estimate_drain_time(&theirs, now_ns);
     }
     for (queue, delay) in queues {
+        let limit_ns = acceptable.of(&queue.name);
+        incidents.extend(stage_backlogs::paused_incident(
+            queue,
+            &delay.stages,
+            limit_ns,
+            now_ns,
+        ));
         let Some(mut backlog) = stalls::backlog_incident(queue, delay, now_ns).map(Entry::from)
         else {
             continue;
         };
-        let (limit_ns, waited_ns) = (
-            acceptable.of(&queue.name),
-            acceptable.waited_ns(queue, delay, now_ns),
-        );
+        let waited_ns = acceptable.waited_ns(queue, delay, roster, now_ns);
         let exceeds = |divisor: i64| {
             limit_ns
                 .zip(waited_ns)
@@ -150,7 +162,10 @@ pub fn add(
                 continue;
             }
             let (name, tasks) = ("waiting without a worker".to_owned(), queue.tasks.waiting);
-            if !roster.is_complete() {
+            if !delay.stages.is_empty() {
+                let stages = (&*queue.name, &*delay.stages);
+                stage_backlogs::add_causes(&mut backlog, stages, roster, (limit_ns, now_ns));
+            } else if !roster.is_complete() {
                 backlog.lingering.push(Part { name, tasks });
             } else if !roster.queues.contains_key(&*queue.name) {
                 backlog.parts.push(Part { name, tasks });
@@ -174,12 +189,14 @@ pub fn declined_incidents<'a>(
     let incidents = queues.into_iter().filter_map(|(queue, tasks)| {
         let longest = tasks.iter().max_by_key(|task| task.declined_for_ns)?;
         let (waited_ns, limit_ns) = (longest.declined_for_ns, acceptable.of(queue)?);
+        let stages = failure_message::describe_stages(tasks.iter().map(|it| &*it.stage));
         let incident = Incident {
             kind: "late".to_owned(),
             text: format!(
-                "{queue} is late by {}: its workers decline {}: {:.200}",
+                "{queue} is late by {}: its workers decline {}{}: {:.200}",
                 durations::approximate(waited_ns),
                 formatting::format_count(tasks.len() as u64, "task"),
+                stages.map(|it| format!(" {it}")).unwrap_or_default(),
                 longest.extras.last_error,
             ),
             since: now_ns - waited_ns,

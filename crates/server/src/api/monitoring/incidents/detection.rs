@@ -13,7 +13,7 @@ use super::{
 };
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::formatting;
-use crate::api::monitoring::delay_message::describe_slowdown;
+use crate::api::monitoring::worker_messages::describe_slowdown;
 use crate::api::monitoring::{archive_status, selected_queues};
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;

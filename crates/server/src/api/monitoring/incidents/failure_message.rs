@@ -1,10 +1,13 @@
 //! The message of an incident of failing tasks: what fails, for whom, and whether it still does.
 
+use std::collections::BTreeSet;
+
 use corndogs_clock::durations;
 
 use crate::api::convert::formatting::{format_count, format_list, format_number, quote};
 use crate::diagnostics::failure_counts::{CauseGroup, MetadataCounts, WORKER_KEY};
 use crate::proto::v1alpha1::Incident;
+use crate::store::rows::is_custom_state;
 
 /// An ongoing incident mentions its last failure once that is this long ago.
 const QUIET_NS: i64 = 60_000_000_000;
@@ -66,7 +69,16 @@ pub fn describe_causes(incident: &Incident) -> Option<String> {
     })
 }
 
-/// Names every label that all or most failures share, the label with the most values, and the workers. If all failures
+/// Names the stages of some tasks, unless all are in the default one.
+pub fn describe_stages<'a>(stages: impl Iterator<Item = &'a str>) -> Option<String> {
+    let stages: BTreeSet<&str> = stages.collect();
+    let plural = if stages.len() > 1 { "s" } else { "" };
+    let names = || format_list(stages.iter().copied(), "stage");
+    let is_pipeline = stages.iter().any(|state| is_custom_state(state));
+    is_pipeline.then(|| format!("in the stage{plural} {}", names()))
+}
+
+/// Names the stages, every label that all or most failures share, the label with the most values, and the workers. If all failures
 /// occurred on one worker, it becomes the subject.
 pub fn describe_affected(incident: &mut Incident, groups: &[&CauseGroup]) -> Vec<String> {
     let mut all = MetadataCounts::default();
@@ -99,7 +111,9 @@ pub fn describe_affected(incident: &mut Incident, groups: &[&CauseGroup]) -> Vec
     let shared = (!shared.is_empty()).then(|| format!("all with {}", shared.join(", ")));
     let widest = widest.map(|(count, key)| format!("{} affected", format_count(count, key)));
     let common = (!common.is_empty()).then(|| format!("most with {}", common.join(", ")));
-    [shared, common, widest, workers]
+    let stages = groups.iter().flat_map(|group| group.stages());
+    let stages = describe_stages(stages.map(|(stage, ..)| stage));
+    [stages, shared, common, widest, workers]
         .into_iter()
         .flatten()
         .collect()

@@ -13,6 +13,7 @@ mod lockouts;
 pub mod notifications;
 mod records;
 mod schedules;
+mod stage_backlogs;
 mod stalls;
 mod visibility;
 mod workers;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::failure_message;
 use crate::api::convert::formatting::{
     format_count, format_limit_key, format_list, format_number, quote,
 };
@@ -29,14 +30,9 @@ pub fn backlog_incident(queue: &QueueSummary, delay: &Delay, now_ns: i64) -> Opt
     };
     let settings = queue.settings.as_ref();
     if let Some(settings) = settings.filter(|settings| settings.is_paused) {
-        let why = format_reason(&settings.pause_reason);
-        let wait = match tasks {
-            0 => return None,
-            1 => "1 task is waiting".to_owned(),
-            tasks => format!("{} are waiting", format_count(tasks, "task")),
-        };
+        let (why, wait) = (format_reason(&settings.pause_reason), format_waiting(tasks));
         let text = format!("{name} is paused{why}: {wait}");
-        return Some(incident("paused", text, settings.paused_since_ns));
+        return (tasks > 0).then(|| incident("paused", text, settings.paused_since_ns));
     }
     let (since_ns, holds) = (queue.late.as_ref()?.1.began_ns, &delay.limits);
     if delay.is_function_paused {
@@ -64,7 +60,14 @@ pub fn backlog_incident(queue: &QueueSummary, delay: &Delay, now_ns: i64) -> Opt
     })
 }
 
-fn format_reason(reason: &str) -> String {
+pub fn format_waiting(tasks: u64) -> String {
+    match tasks {
+        1 => "1 task is waiting".to_owned(),
+        tasks => format!("{} are waiting", format_count(tasks, "task")),
+    }
+}
+
+pub fn format_reason(reason: &str) -> String {
     match reason {
         "" => String::new(),
         reason => format!(" ({})", quote(reason)),
@@ -117,13 +120,15 @@ pub fn missing_worker_incidents(missed: &[OrphanedTask]) -> Vec<Entry> {
             "" => "an unnamed worker".to_owned(),
             worker => format!("worker {worker}"),
         };
+        let stages = failure_message::describe_stages(held.iter().map(|(task, _)| &**task.stage()));
+        let stages = stages.map(|it| format!(", {it}")).unwrap_or_default();
         let tasks = held.len() as u64;
         let incident = Incident {
             kind: "vanished".to_owned(),
             text: format!(
-                "{who} is missing and still holds {} in {}{run}",
+                "{who} is missing and still holds {} in {}{run}{stages}",
                 format_count(tasks, "task"),
-                format_list(queues.iter().copied(), "queue")
+                format_list(queues.iter().copied(), "queue"),
             ),
             since: held
                 .iter()

@@ -5,17 +5,19 @@ use std::collections::BTreeMap;
 use corndogs_clock::durations;
 
 use super::backlogs::AcceptableWaits;
+use super::failure_message;
 use crate::api::convert::formatting::{format_count, format_list};
 use crate::api::convert::responses::saturating_i64;
-use crate::api::monitoring::delay_message;
+use crate::api::monitoring::worker_messages::describe_overdue;
 use crate::diagnostics::failure_counts::FailureEntry;
-use crate::diagnostics::incident_log::Entry;
-use crate::diagnostics::worker_roster::Roster;
+use crate::diagnostics::incident_log::{Entry, Part};
+use crate::diagnostics::worker_roster::{OverdueTasks, QueueWorkers, Roster};
 use crate::now::Now;
 use crate::proto::durable::Hold;
 use crate::proto::v1alpha1::Incident;
 use crate::queue::handlers::holds;
 use crate::store::View;
+use crate::store::rows::is_custom_state;
 
 /// Handlers may take this long to clean up.
 const CLEAN_UP_NS: i64 = 10_000_000_000;
@@ -83,7 +85,14 @@ pub fn add_hung(
         {
             continue;
         }
-        let text = delay_message::describe_overdue(overdue, roster.read_at);
+        let stages = hung_stages(workers);
+        let (prefix, text) = match stages.first() {
+            Some((state, overdue)) => (
+                format!("in the stage {state}, "),
+                describe_overdue(overdue, roster.read_at),
+            ),
+            None => (String::new(), describe_overdue(overdue, roster.read_at)),
+        };
         let is_backlog = |one: &mut Entry| {
             one.kind == "late" && one.queues.contains(queue) && one.text.contains(&text)
         };
@@ -92,22 +101,37 @@ pub fn add_hung(
             kind: "hung".to_owned(),
             since: overdue.longest.claim_time,
             tasks: saturating_i64(overdue.tasks) + backlog.as_ref().map_or(0, |late| late.tasks),
-            text: backlog
-                .as_ref()
-                .map_or_else(|| format!("{queue}: {text}"), |late| late.text.clone()),
+            text: backlog.as_ref().map_or_else(
+                || format!("{queue}: {prefix}{text}"),
+                |late| late.text.clone(),
+            ),
             queues: vec![queue.clone()],
             subject: overdue.worker.clone(),
             ..Incident::default()
         });
-        let held_ns = roster.read_at - overdue.longest.claim_time;
-        let mut hung = hung.serious_if(
+        let is_serious = |overdue: &OverdueTasks| {
+            let held_ns = roster.read_at - overdue.longest.claim_time;
             acceptable
                 .of(queue)
-                .is_some_and(|limit_ns| held_ns > limit_ns),
-        );
+                .is_some_and(|limit_ns| held_ns > limit_ns)
+        };
+        let mut hung = hung.serious_if(is_serious(overdue));
+        let stages = stages.iter().filter(|(_, overdue)| is_serious(overdue));
+        hung.parts
+            .extend(stages.map(|(state, it)| Part::of_stage("hung", state, it.tasks)));
         backlog.into_iter().for_each(|late| hung.absorb(late));
         incidents.push(hung);
     }
+}
+
+/// The stages with overdue tasks, the longest first. Empty if the workers claim only from the default state.
+fn hung_stages(workers: &QueueWorkers) -> Vec<(&String, &OverdueTasks)> {
+    let is_pipeline = workers.stages.keys().any(|state| is_custom_state(state));
+    let stages = workers.stages.iter().filter(|_| is_pipeline);
+    let hung = stages.filter_map(|(state, it)| Some((state, it.overdue.as_ref()?)));
+    let mut hung: Vec<_> = hung.collect();
+    hung.sort_by_key(|(_, overdue)| overdue.longest.claim_time);
+    hung
 }
 
 /// One incident for each queue, which names the tasks whose leases have expired most often. A task that always ran
@@ -126,6 +150,9 @@ pub fn poison_incidents<'a>(tasks: impl Iterator<Item = &'a FailureEntry>) -> Ve
         };
         let mut text = format!("{who} {names} in {queue} may be crashing its workers: ");
         text += &format!("{whose} expired {times} times in a row");
+        if let Some(stages) = failure_message::describe_stages(tasks.iter().map(|it| &*it.stage)) {
+            text += &format!(" {stages}");
+        }
         let dead = tasks.iter().filter(|task| task.is_dead).count() as u64;
         if dead > 0 {
             text += &format!("; {} dead", format_count(dead, "task"));

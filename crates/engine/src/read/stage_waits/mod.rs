@@ -1,0 +1,91 @@
+//! The waits in each stage of a pipeline, and whether they are intended. A pipeline has no definition, so its statistics
+//! show which states have workers, and how those usually behave.
+
+mod batches;
+mod diversions;
+mod history;
+pub mod loops;
+
+use std::cmp::Reverse;
+
+use super::intended_waits::IntendedWaits;
+use super::lane_heads::{self, MAX_PRIORITIES};
+use super::longest_wait;
+use crate::store::rows::{DEAD, Name};
+use crate::store::{StoreError, View};
+pub use history::QueueHistory;
+
+/// The maximum number of a queue's stages that are examined.
+const MAX_STAGES: usize = 50;
+
+/// A stage and its waiting tasks.
+#[derive(Clone, Debug)]
+pub struct StageWait {
+    /// The state in which its tasks wait.
+    pub state: Name,
+    /// The claimable tasks.
+    pub tasks: u64,
+    /// When the longest wait began, in nanoseconds since 1970.
+    pub since_ns: Option<i64>,
+    /// Why that wait is expected, if it is.
+    pub intent: Option<Intent>,
+}
+
+/// A reason why tasks wait on purpose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Intent {
+    /// No worker has ever claimed from the state.
+    Resting,
+    /// An operator has paused the stage.
+    Paused,
+    /// Its workers run periodically, and their next run is not overdue.
+    Batch,
+}
+
+/// The stages of a queue. If there are too many, those with workers come first, and then the largest.
+///
+/// # Errors
+/// If the view can't be read.
+pub fn of_queue(
+    view: &dyn View,
+    intended: &IntendedWaits,
+    (queue, history): (&str, &QueueHistory),
+    now_ns: i64,
+) -> Result<Vec<StageWait>, StoreError> {
+    let counts = view.counts().queue(queue).into_iter();
+    let waiting = counts.flat_map(|counts| counts.states.iter());
+    let waiting = waiting.map(|(state, count)| (state, count.claimable()));
+    let idle = history.claimed_states().map(|state| (state, 0));
+    let idle = idle.filter(|(state, _)| view.counts().claimable(queue, state) == 0);
+    let states = waiting.filter(|(_, tasks)| *tasks > 0).chain(idle);
+    let mut states: Vec<_> = states.filter(|(state, _)| ***state != *DEAD).collect();
+    states.sort_by_cached_key(|(state, tasks)| {
+        let has_backlog = *tasks > 0 && intended.is_claimed(queue, state);
+        (
+            !has_backlog,
+            !intended.is_claimed(queue, state),
+            Reverse(*tasks),
+        )
+    });
+    let mut looks = MAX_PRIORITIES;
+    let stages = states.into_iter().take(MAX_STAGES).map(|(state, tasks)| {
+        let first = lane_heads::waiting_tasks(view, queue, state)(None)?;
+        let since_ns = longest_wait::of_lane(view, (queue, state), &mut looks, |_| true)?;
+        let intent = if view.controls().is_state_paused(queue, state) {
+            Some(Intent::Paused)
+        } else if first.is_some_and(|task| intended.includes(&task, state)) {
+            Some(Intent::Resting)
+        } else {
+            let longest_ns = history.batch_wait_ns(state);
+            let is_early = |at_ns: &i64| longest_ns.is_some_and(|it| now_ns - at_ns <= it);
+            since_ns.filter(is_early).map(|_| Intent::Batch)
+        };
+        Ok(StageWait {
+            state: state.clone(),
+            tasks,
+            since_ns,
+            intent,
+        })
+    });
+    stages.collect()
+}

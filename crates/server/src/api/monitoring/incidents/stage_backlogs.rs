@@ -1,0 +1,91 @@
+//! What the stages of a pipeline contribute to its queue's incidents.
+
+use super::stalls;
+use crate::api::convert::formatting::escape_bidi;
+use crate::api::convert::responses::saturating_i64;
+use crate::api::monitoring::late_stages::LateStage;
+use crate::diagnostics::incident_log::{Entry, Part};
+use crate::diagnostics::worker_roster::Roster;
+use crate::proto::v1alpha1::Incident;
+use crate::read::overview::QueueSummary;
+
+/// Restricts a backlog to its late stages. Each that exceeds `limit_ns` is a cause, and so is the loss of its workers.
+pub fn add_causes(
+    backlog: &mut Entry,
+    (queue, stages): (&str, &[LateStage]),
+    roster: &Roster,
+    (limit_ns, now_ns): (Option<i64>, i64),
+) {
+    let late = || stages.iter().filter(|stage| stage.counts);
+    backlog.tasks = saturating_i64(late().map(|stage| stage.tasks).sum());
+    backlog.since = late()
+        .map(|it| it.analysis.began_ns)
+        .min()
+        .unwrap_or(backlog.since);
+    backlog.parts.clear();
+    for stage in late() {
+        let part = |what| Part::of_stage(what, &stage.state, stage.tasks);
+        let mut parts = vec![part("waiting")];
+        if !roster.is_complete() {
+            backlog.lingering.push(part("waiting without a worker"));
+        } else if !roster.is_attended(queue, &stage.state) {
+            parts.push(part("waiting without a worker"));
+        }
+        match limit_ns.is_some_and(|limit_ns| now_ns - stage.since_ns > limit_ns) {
+            true => backlog.parts.extend(parts),
+            false => backlog.lingering.extend(parts),
+        }
+        if let Some(other) = &stage.instead_of {
+            let pair = [stage.state.to_string(), other.to_string()];
+            backlog.state.affected.extend(pair);
+        }
+    }
+}
+
+/// The longest wait in a stage that has lost its workers while the others run. No rate limit explains that.
+pub fn stopped_since_ns(
+    queue: &QueueSummary,
+    stages: &[LateStage],
+    roster: &Roster,
+) -> Option<i64> {
+    let is_paused = queue.settings.as_ref().is_some_and(|it| it.is_paused);
+    let others_run = !is_paused && roster.is_complete() && roster.queues.contains_key(&*queue.name);
+    let mut late = stages.iter().filter(|stage| others_run && stage.counts);
+    let stopped = late.find(|stage| !roster.is_attended(&queue.name, &stage.state));
+    stopped.map(|stage| stage.since_ns)
+}
+
+/// The incident for stages whose pause may have been forgotten, as for a paused queue. The pause of a state without
+/// workers only declares that its tasks rest.
+pub fn paused_incident(
+    queue: &QueueSummary,
+    stages: &[LateStage],
+    limit_ns: Option<i64>,
+    now_ns: i64,
+) -> Option<Entry> {
+    let settings = queue.settings.as_ref().filter(|it| !it.is_paused)?;
+    let paused = stages.iter().filter(|stage| stage.is_claimed);
+    let mut paused = paused.filter_map(|it| Some((it, settings.paused_states.get(&*it.state)?)));
+    let (stage, pause) =
+        paused.find(|(_, it)| it.until_ns == 0 || settings.acceptable_wait_s > 0)?;
+    let incident = Incident {
+        kind: "paused".to_owned(),
+        text: escape_bidi(&format!(
+            "{}: the stage {} is paused{}: {}",
+            queue.name,
+            stage.state,
+            stalls::format_reason(&pause.reason),
+            stalls::format_waiting(stage.tasks),
+        )),
+        since: pause.since_ns,
+        tasks: saturating_i64(stage.tasks),
+        queues: vec![queue.name.to_string()],
+        ..Incident::default()
+    };
+    let is_late = limit_ns.is_some_and(|limit_ns| now_ns - stage.since_ns > limit_ns);
+    Some(
+        Entry::from(incident)
+            .with_key_suffix("stage")
+            .serious_if(is_late),
+    )
+}

@@ -1,0 +1,133 @@
+//! The stages in which a pipeline's tasks wait for long, and the facts that explain each.
+
+use std::collections::BTreeMap;
+
+use uuid::Uuid;
+
+use crate::diagnostics::incident_log::{Entry, IncidentLog};
+use crate::diagnostics::worker_roster::Roster;
+use crate::read::delay_analysis::DelayAnalysis;
+use crate::read::intended_waits::IntendedWaits;
+use crate::read::overview::QueueSummary;
+use crate::read::stage_waits::{self, Intent, QueueHistory, StageWait, loops};
+use crate::store::rows::{Name, is_custom_state};
+use crate::store::{StoreError, View};
+
+/// The maximum number of a queue's stages that its message describes.
+pub const MAX_DESCRIBED: usize = 3;
+
+/// A stage whose tasks have waited for long.
+pub struct LateStage {
+    pub state: Name,
+    pub tasks: u64,
+    pub since_ns: i64,
+    pub intent: Option<Intent>,
+    /// Whether its wait is compared with the queue's acceptable wait.
+    pub counts: bool,
+    /// Whether workers have ever claimed from it.
+    pub is_claimed: bool,
+    /// The stage whose workers used to get its tasks.
+    pub instead_of: Option<Name>,
+    pub analysis: DelayAnalysis,
+    pub median_run_us: Option<u64>,
+    /// A task that keeps returning to it, and how often it has.
+    pub looping: Option<(Uuid, usize)>,
+}
+
+/// The late stages of each late queue that has other states than the default. The longest wait comes first.
+pub fn read(
+    view: &dyn View,
+    intended: &IntendedWaits,
+    (queues, roster): (&[QueueSummary], &Roster),
+    now_ns: i64,
+) -> Result<BTreeMap<Name, Vec<LateStage>>, StoreError> {
+    let is_pipeline = |queue: &&QueueSummary| {
+        queue.late.is_some()
+            && (queue.waiting_states.iter().any(|it| is_custom_state(it))
+                || queue.activity.has_custom_states
+                    && intended.claimed_states(&queue.name).any(is_custom_state))
+    };
+    let queues: Vec<_> = queues.iter().filter(is_pipeline).collect();
+    if queues.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let histories = QueueHistory::read(view, queues.iter().map(|it| &*it.name), now_ns);
+    let stored = IncidentLog::read(view, now_ns)?.entries;
+    let late = queues.into_iter().map(|queue| {
+        let history = &histories[&*queue.name];
+        let mut stages = stage_waits::of_queue(view, intended, (&queue.name, history), now_ns)?;
+        let diverted = diversions(&stages, history, (&queue.name, roster), &stored);
+        stages.retain(|it| {
+            it.since_ns
+                .is_some_and(|at_ns| now_ns - at_ns >= queue.late_after_ns())
+        });
+        stages.sort_by_key(|stage| stage.since_ns);
+        let late = stages.iter().map(|stage| {
+            let instead_of = diverted.get(&stage.state).cloned();
+            examine(view, intended, (queue, history), stage, instead_of)
+        });
+        Ok((queue.name.clone(), late.collect::<Result<_, StoreError>>()?))
+    });
+    late.collect()
+}
+
+fn examine<'a>(
+    view: &dyn View,
+    intended: &IntendedWaits,
+    (queue, history): (&QueueSummary, &QueueHistory<'a>),
+    stage: &'a StageWait,
+    instead_of: Option<Name>,
+) -> Result<LateStage, StoreError> {
+    let since_ns = stage.since_ns.unwrap_or_default();
+    let (analysis, median_run_us) = history.analyze(&stage.state, since_ns);
+    let has_own_wait = queue
+        .settings
+        .as_ref()
+        .is_some_and(|it| it.acceptable_wait_s > 0);
+    Ok(LateStage {
+        counts: match stage.intent {
+            None => true,
+            Some(Intent::Paused) => false,
+            Some(Intent::Resting | Intent::Batch) => has_own_wait || instead_of.is_some(),
+        },
+        looping: match stage.intent {
+            None => loops::find(view, history, &stage.state)?,
+            Some(_) => None,
+        },
+        is_claimed: intended.is_claimed(&queue.name, &stage.state),
+        state: stage.state.clone(),
+        tasks: stage.tasks,
+        intent: stage.intent,
+        since_ns,
+        instead_of,
+        analysis,
+        median_run_us,
+    })
+}
+
+/// The resting states that get the tasks of a stage whose workers wait, each with that stage.
+fn diversions(
+    stages: &[StageWait],
+    history: &QueueHistory,
+    (queue, roster): (&str, &Roster),
+    stored: &[Entry],
+) -> BTreeMap<Name, Name> {
+    let states = |wanted: &dyn Fn(&StageWait) -> bool| -> Vec<&Name> {
+        let stages = stages.iter().filter(|it| wanted(it));
+        stages.map(|it| &it.state).collect()
+    };
+    let resting = states(&|it| it.intent == Some(Intent::Resting));
+    let served = states(&|it| roster.is_attended(queue, &it.state));
+    let mut found = history.diversions(&resting, &served);
+    // A fixed deployment doesn't bring back the stranded tasks, so their incident lasts until they are moved.
+    let reported = stored.iter().filter(|one| {
+        one.kind == "late" && one.is_open() && !one.is_minor && one.queues == [queue]
+    });
+    for pair in reported.flat_map(|one| one.state.affected.chunks_exact(2)) {
+        let is_served = served.iter().any(|it| ***it == *pair[1]) || !roster.is_complete();
+        if is_served && resting.iter().any(|it| ***it == *pair[0]) {
+            found.insert(pair[0].as_str().into(), pair[1].as_str().into());
+        }
+    }
+    found
+}

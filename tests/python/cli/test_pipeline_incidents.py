@@ -1,0 +1,202 @@
+"""What happens in the stages of a pipeline, and which messages the person on call wants. The clock is simulated."""
+
+import re
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from test_cli import FAILED
+from test_notification_scenarios import Queue, Stage, Want, judge
+from test_notifications import serve_webhook
+
+OPTIONS = ("--acceptable-wait", "2m")
+HEALTHY, BAD = [], []
+
+
+def claim(q, state, most=1000, lease=3600):
+    request = {"queue": q.name, "currentState": state, "worker": f"{state}-1", "overrideTimeout": lease}
+    return q.node.call("GetNextTasks", next=request, maxTasks=most).get("tasks", [])
+
+
+def move(q, tasks, to):
+    for task in tasks:
+        q.node.call("UpdateTask", uuid=task["uuid"], queue=q.name, currentState=task["currentState"], newState=to)
+
+
+def orders(q, count=3, **routes):
+    """Runs each stage once. A route replaces a stage's next state, and None stops its worker."""
+    if count:
+        q.submit(count, currentState="new")
+    for state, to in {"new": "paid", "paid": "packed", "packed": "shipped", **routes}.items():
+        if to:
+            move(q, claim(q, state), to)
+
+
+def healthy(scenario):
+    HEALTHY.append(scenario)
+
+
+def bad(*wants, is_resolved=False, never="could take more|free slots|shipped"):
+    return lambda scenario: BAD.append((scenario, wants, is_resolved, never))
+
+
+@healthy
+def tasks_rest_in_the_final_state(q, minute):
+    orders(q)
+
+
+@healthy
+def last_orders_of_the_day_take_a_resting_branch(q, minute):
+    orders(q, 3 if minute < 4 else 0)
+    if minute in (2, 4):
+        orders(q, 6, paid="rejected")
+
+
+@healthy
+def final_state_is_renamed_after_some_retries(q, minute):
+    q.submit(3, currentState="new")
+    if minute < 3:
+        q.node.call("FailTask", uuid=claim(q, "new", 1)[0]["uuid"], message="timeout")
+        q.submit(6, currentState="new")
+    move(q, claim(q, "new"), "done" if minute < 3 else "finished")
+
+
+@healthy
+def last_stage_is_removed_with_its_workers(q, minute):
+    orders(q) if minute < 3 else orders(q, paid="shipped", packed=None)
+
+
+@healthy
+def stage_is_paused_for_an_hour(q, minute):
+    if minute == 1:
+        q.node.run("queue", "pause", q.name, "--state", "paid", "--for", "1h")
+    orders(q)
+
+
+@healthy
+def paused_final_state_is_exempt_from_the_queues_own_wait(q, minute):
+    if minute == 0:
+        q.set("--acceptable-wait", "2m")
+        q.node.run("queue", "pause", q.name, "--state", "shipped")
+    orders(q)
+
+
+@healthy
+def stage_that_is_always_slow(q, minute):
+    """Its task takes 90 seconds, and the hundreds of the other stage no time."""
+    q.submit(100, currentState="new")
+    q.complete(claim(q, "new"))
+    if minute % 1.5 == 0:
+        q.complete(q.held)
+        q.submit(currentState="render")
+        q.held = claim(q, "render")
+    assert "hung" not in [one["kind"] for one in q.node.call("GetOverview", withIncidents=True).get("incidents", []) if q.name in one["queues"]]
+
+
+@bad(Want(4, 6, r"stage paid, \d+ tasks wait.*no worker"), Want(6, 8, "Resolved"), is_resolved=True)
+def middle_stage_stops(q, minute):
+    orders(q, paid=None if 1 <= minute < 6 else "packed")
+
+
+@bad(Want(3, 6, "stage packed"), Want(7, 10, "latest: .*stage new"))
+def second_stage_stops(q, minute):
+    orders(q, packed="shipped" if minute < 1 else None, new="paid" if minute < 5 else None)
+
+
+@bad(Want(5, 7, "pakced instead of packed"), Want(10, 12, "Resolved"), is_resolved=True)
+def misspelled_state_until_its_tasks_are_moved(q, minute):
+    if minute == 7:
+        q.node.run("overview", "--check", code=FAILED)
+    if minute == 10:
+        q.node.run("task", "update-many", "-q", q.name, "--state", "pakced", "--new-state", "packed", "--yes")
+    orders(q, paid="pakced" if 2 <= minute < 7 else "packed")
+
+
+@bad(Want(5, 7, "nwe instead of new"))
+def producer_misspells_the_first_state(q, minute):
+    q.submit(3, currentState="new" if minute < 2 else "nwe")
+    orders(q, 0)
+
+
+@bad(Want(4, 8, "limit of 1 is reached.*stage paid.*paid-1 has held 1 task"))
+def hung_stage_holds_the_concurrency_limit(q, minute):
+    if minute < 2:
+        return orders(q)
+    if minute == 2:
+        q.set("--concurrency", "1")
+        q.submit(currentState="paid")
+        q.held = claim(q, "paid")
+    q.node.call("ExtendTask", uuid=q.held[0]["uuid"], timeout=3600)
+    return orders(q)
+
+
+@bad(Want(3, 7, "stage paid.*returned to the stage paid .* loop"), never="shipped")
+def endless_loop(q, minute):
+    orders(q, 2, paid=None)
+    for _ in range(3):
+        move(q, claim(q, "paid", 1), "review")
+        move(q, claim(q, "review"), "paid")
+
+
+@bad(Want(3, 6, "stage paid is paused"), never="late")
+def forgotten_pause_of_a_stage(q, minute):
+    if minute == 1:
+        q.node.run("queue", "pause", q.name, "--state", "paid")
+    orders(q)
+
+
+@bad(Want(2, 5, "failing.*stage paid"))
+def one_stage_fails(q, minute):
+    orders(q, paid="packed" if minute < 2 else None)
+    for task in claim(q, "paid"):
+        q.node.call("FailTask", uuid=task["uuid"], message="no boxes", retryAfter=20)
+
+
+@pytest.mark.slow
+def test_healthy_pipelines_send_nothing(tmp_path):
+    with serve_webhook() as webhook, Stage(tmp_path / "all", webhook, OPTIONS) as stage:
+        assert stage.play(HEALTHY, 10) == []
+        stage.node.run("overview", "--check")
+
+
+@pytest.mark.slow
+def test_problems_are_reported_with_their_stage(tmp_path):
+    def mistakes(scenario, wants, is_resolved, never):
+        with serve_webhook() as webhook, Stage(tmp_path / scenario.__name__, webhook, OPTIONS) as stage:
+            lines = stage.play([scenario], wants[-1].latest)
+        print(*lines, sep="\n")
+        misleading = [line for _, line in lines if re.search(never, line)]
+        return judge(scenario, lines, wants, is_resolved) or "\n".join(misleading)
+
+    with ThreadPoolExecutor(8) as pool:
+        found = list(filter(None, pool.map(lambda case: mistakes(*case), BAD)))
+    assert not found, "\n".join(found)
+
+
+def test_nightly_stage_is_late_only_after_it_has_missed_a_night(tmp_path):
+    with serve_webhook() as webhook, Stage(tmp_path / "server", webhook) as stage:
+        q = Queue(stage, "orders")
+        for hour in range(0, 84, 6):
+            orders(q, packed="shipped" if hour in (18, 42) else None)
+            stage.clock.advance(6 * 3600)
+            orders(q, 0, packed=None)
+            is_late = any("stage packed" in one["text"] for one in stage.node.json("overview")["incidents"] if not int(one["until"]))
+            assert is_late == (hour >= 78) or hour == 72, hour
+
+
+def test_metrics_describe_each_stage_of_a_pipeline(tmp_path):
+    with serve_webhook() as webhook, Stage(tmp_path / "server", webhook) as stage:
+        q = Queue(stage, "orders")
+        orders(q)
+        orders(q, paid=None)
+        claim(q, "paid", 1)
+        Queue(stage, "mail").traffic()
+        stage.clock.advance(90)
+        with urllib.request.urlopen(f"http://127.0.0.1:{stage.server.http_port}/metrics") as response:
+            found = dict(re.findall(r"^corndogs_stage_(\S+) (\S+)$", response.read().decode(), re.MULTILINE))
+    paid = 'queue="orders",state="paid"'
+    assert float(found[f"waiting_seconds{{{paid}}}"]) >= 90
+    assert [found[f'tasks{{{paid},condition="{it}"}}'] for it in ("waiting", "in_flight")] == ["2", "1"]
+    assert [found[f'recent_events{{{paid},event="{it}"}}'] for it in ("claimed", "moved")] == ["4", "3"]
+    assert [name for name in found if "intended" in name] == ['wait_intended{queue="orders",state="shipped",reason="resting"}']
+    assert not [name for name in found if "mail" in name or "-working" in name]
