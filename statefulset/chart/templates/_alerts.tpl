@@ -2,7 +2,7 @@
 Recording and alerting rules, in the format of a Prometheus rule file. [[ ]] is converted to double braces, which Prometheus expands.
 
 Task statistics are identical on every node, so `max` selects one of them. A node that is down has no metrics, so rules about missing
-nodes use the metrics of the other nodes, or those of the last day.
+nodes use the metrics of the other nodes, or those of the last day. A queue with per-stage metrics is judged only by those.
 */}}
 {{- define "corndogs.alerts" -}}
 {{- with .Values.prometheusRule.thresholds -}}
@@ -205,27 +205,44 @@ groups:
             The next successful backup resolves this alert.
 
       - alert: CorndogsOldBacklog
-        expr: queue:corndogs_queue_waiting_seconds:max > {{ int64 .waitingSeconds }}
+        expr: |-
+          (
+            queue:corndogs_queue_waiting_seconds:max > {{ int64 .waitingSeconds }}
+            unless on (namespace, job, queue) corndogs_stage_waiting_seconds
+          ) or (
+            max by (namespace, job, queue, state) (corndogs_stage_waiting_seconds) > {{ int64 .waitingSeconds }}
+            unless on (namespace, job, queue, state) corndogs_stage_wait_intended
+          )
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: Tasks in queue [[ $labels.queue ]] have been waiting for [[ $value | humanizeDuration ]].
+          summary: Tasks in queue [[ $labels.queue ]][[ with $labels.state ]] (stage [[ . ]])[[ end ]] have been waiting for [[ $value | humanizeDuration ]].
           runbook: >-
             `corndogs overview` and the dashboard show the cause: too few workers, slower workers, no workers, a paused queue, or a rate or concurrency
             limit. Add workers, or raise the limit.
       - alert: CorndogsNobodyClaims
         expr: |-
-          max by (namespace, job, queue) (corndogs_queue_tasks{condition="waiting"}) > 0
-          and max by (namespace, job, queue) (corndogs_queue_recent_events{event="claimed"}) == 0
-          unless max by (namespace, job, queue) (corndogs_queue_tasks{condition="in_flight"}) > 0
-          unless max by (namespace, job, queue) (corndogs_queue_paused) == 1
-          unless max by (namespace, job, queue) (corndogs_queue_held_up) == 1
+          (
+            (
+              max by (namespace, job, queue) (corndogs_queue_tasks{condition="waiting"}) > 0
+              and max by (namespace, job, queue) (corndogs_queue_recent_events{event="claimed"}) == 0
+              unless max by (namespace, job, queue) (corndogs_queue_tasks{condition="in_flight"}) > 0
+              unless on (namespace, job, queue) corndogs_stage_waiting_seconds
+            ) or (
+              max by (namespace, job, queue, state) (corndogs_stage_tasks{condition="waiting"}) > 0
+              and max by (namespace, job, queue, state) (corndogs_stage_recent_events{event="claimed"}) == 0
+              unless on (namespace, job, queue, state) corndogs_stage_tasks{condition="in_flight"} > 0
+              unless on (namespace, job, queue, state) corndogs_stage_wait_intended
+            )
+          )
+          unless on (namespace, job, queue) corndogs_queue_paused == 1
+          unless on (namespace, job, queue) corndogs_queue_held_up == 1
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "[[ $value ]] tasks are waiting in queue [[ $labels.queue ]], and no worker is claiming them."
+          summary: "[[ $value ]] tasks are waiting in queue [[ $labels.queue ]][[ with $labels.state ]] (stage [[ . ]])[[ end ]], and no worker is claiming them."
           runbook: >-
             The queue's workers are down, cannot connect, or are not authorized for it, or the queue name is misspelled. `corndogs worker list` shows
             recently seen workers. The node logs and `corndogs audit` show rejected callers.

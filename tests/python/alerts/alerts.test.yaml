@@ -276,3 +276,42 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 30m
         exp_samples: [{labels: 'ALERTS{alertname="CorndogsScheduleFails",alertstate="firing",job="c",schedule="retries",severity="warning"}', value: 1}]
+
+  - name: "a pipeline: only the stopped stage fires, and not those that work, rest, are paused or run a long task"
+    interval: 1m
+    input_series:
+      - {series: 'corndogs_queue_waiting_seconds{job="c",instance="1",queue="orders"}', values: '9000+60x30'}
+      - {series: 'corndogs_queue_tasks{job="c",instance="1",queue="orders",condition="waiting"}', values: '15x30'}
+      - {series: 'corndogs_queue_recent_events{job="c",instance="1",queue="orders",event="claimed"}', values: '50x30'}
+      - {series: 'corndogs_stage_waiting_seconds{job="c",instance="1",queue="orders",state="new"}', values: '1x30'}
+      - {series: 'corndogs_stage_tasks{job="c",instance="1",queue="orders",state="new",condition="waiting"}', values: '3x30'}
+      - {series: 'corndogs_stage_recent_events{job="c",instance="1",queue="orders",state="new",event="claimed"}', values: '50x30'}
+      - {series: 'corndogs_stage_waiting_seconds{job="c",instance="1",queue="orders",state="paid"}', values: '1700+60x30'}
+      - {series: 'corndogs_stage_tasks{job="c",instance="1",queue="orders",state="paid",condition="waiting"}', values: '3x30'}
+      - {series: 'corndogs_stage_recent_events{job="c",instance="1",queue="orders",state="paid",event="claimed"}', values: '0x30'}
+      - {series: 'corndogs_stage_waiting_seconds{job="c",instance="1",queue="orders",state="render"}', values: '0+60x30'}
+      - {series: 'corndogs_stage_tasks{job="c",instance="1",queue="orders",state="render",condition="waiting"}', values: '3x30'}
+      - {series: 'corndogs_stage_tasks{job="c",instance="1",queue="orders",state="render",condition="in_flight"}', values: '1x30'}
+      - {series: 'corndogs_stage_recent_events{job="c",instance="1",queue="orders",state="render",event="claimed"}', values: '0x30'}
+      - {series: 'corndogs_stage_waiting_seconds{job="c",instance="1",queue="orders",state="packed"}', values: '9000+60x30'}
+      - {series: 'corndogs_stage_tasks{job="c",instance="1",queue="orders",state="packed",condition="waiting"}', values: '3x30'}
+      - {series: 'corndogs_stage_recent_events{job="c",instance="1",queue="orders",state="packed",event="claimed"}', values: '0x30'}
+      - {series: 'corndogs_stage_wait_intended{job="c",instance="1",queue="orders",state="packed",reason="paused"}', values: '1x30'}
+      - {series: 'corndogs_stage_waiting_seconds{job="c",instance="1",queue="orders",state="shipped"}', values: '9000+60x30'}
+      - {series: 'corndogs_stage_tasks{job="c",instance="1",queue="orders",state="shipped",condition="waiting"}', values: '3x30'}
+      - {series: 'corndogs_stage_recent_events{job="c",instance="1",queue="orders",state="shipped",event="claimed"}', values: '0x30'}
+      - {series: 'corndogs_stage_wait_intended{job="c",instance="1",queue="orders",state="shipped",reason="resting"}', values: '1x30'}
+      # Only approvals wait in this idle queue.
+      - {series: 'corndogs_queue_waiting_seconds{job="c",instance="1",queue="loans"}', values: '9000+60x30'}
+      - {series: 'corndogs_queue_tasks{job="c",instance="1",queue="loans",condition="waiting"}', values: '3x30'}
+      - {series: 'corndogs_queue_recent_events{job="c",instance="1",queue="loans",event="claimed"}', values: '0x30'}
+      - {series: 'corndogs_stage_waiting_seconds{job="c",instance="1",queue="loans",state="review"}', values: '9000+60x30'}
+      - {series: 'corndogs_stage_tasks{job="c",instance="1",queue="loans",state="review",condition="waiting"}', values: '3x30'}
+      - {series: 'corndogs_stage_recent_events{job="c",instance="1",queue="loans",state="review",event="claimed"}', values: '0x30'}
+      - {series: 'corndogs_stage_wait_intended{job="c",instance="1",queue="loans",state="review",reason="resting"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="CorndogsNobodyClaims",alertstate="firing",job="c",queue="orders",state="paid",severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="CorndogsOldBacklog",alertstate="firing",job="c",queue="orders",state="paid",severity="warning"}', value: 1}

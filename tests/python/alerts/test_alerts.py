@@ -176,7 +176,11 @@ def watched(disk, tmp_path):
 
 
 def harm_queues(watched):
-    """One queue without a worker, and one whose only task, from a schedule, dies."""
+    """One queue without a worker, a pipeline whose stage has lost its worker, and a queue whose scheduled task dies."""
+    for _ in range(2):
+        call(watched.port, "SubmitTask", {"queue": "orders", "currentState": "paid"})
+    task = call(watched.port, "GetNextTask", {"queue": "orders", "currentState": "paid"})["task"]
+    call(watched.port, "CompleteTask", {"uuid": task["uuid"], "attempt": task["attempt"]})
     for _ in range(3):
         call(watched.port, "SubmitTask", {"queue": "alone"})
     schedule = {"name": "leap", "cron": "0 0 29 2 *", "task": {"queue": "sick", "maxAttempts": "1"}}

@@ -12,6 +12,7 @@ mod node_stats;
 mod process;
 mod queues;
 mod schedules;
+mod stages;
 mod tasks;
 
 use std::collections::BTreeMap;

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use super::stages::{self, StageMetrics};
 use crate::blocking::SerialWorker;
 use crate::http::prometheus_text::MetricsText;
 use crate::node::Node;
@@ -36,6 +37,8 @@ pub struct QueueMetrics {
     held_up: Vec<Vec<BlockingLimit>>,
     /// The queues that are closest to their `max_bytes`, with the share that they use.
     byte_usage: Vec<(Name, f64)>,
+    /// The stages of the pipelines among the queues.
+    stages: Vec<StageMetrics>,
     /// When the queues were read, in nanoseconds since 1970.
     now_ns: i64,
 }
@@ -76,7 +79,9 @@ impl QueueMetrics {
             tokio::task::yield_now().await;
         }
         let byte_usage = node.read_local(|view| Ok(byte_usage(view)));
+        let stages = node.read_local(|view| stages::collect(view, &overview, now.wall_ns));
         Ok(Self {
+            stages: stages.map_err(io::Error::other)?,
             byte_usage: byte_usage.map_err(io::Error::other)?,
             overview,
             waits_s,
@@ -129,6 +134,7 @@ impl QueueMetrics {
         self.write_limits(text);
         self.write_events(text);
         self.write_bytes(text);
+        stages::write(text, &self.stages);
     }
 
     fn write_bytes(&self, text: &mut MetricsText) {

@@ -1,0 +1,122 @@
+//! Per-stage metrics of pipelines. They are gauges for the same reasons as those of queues.
+
+use crate::http::prometheus_text::MetricsText;
+use crate::read::intended_waits::IntendedWaits;
+use crate::read::overview::{self, Overview};
+use crate::read::stage_waits::{self, Intent, QueueHistory, StageWait};
+use crate::store::rows::{Name, is_custom_state};
+use crate::store::stats::{Event, StatsCell};
+use crate::store::{StoreError, View};
+
+/// The maximum number of stages with these metrics.
+const MAX_STAGES: usize = 500;
+
+/// The metrics of one stage.
+pub struct StageMetrics {
+    queue: Name,
+    wait: StageWait,
+    waited_s: f64,
+    in_flight: u64,
+    /// The recent events of its state and of its working state, unless some were not tracked.
+    events: Option<(StatsCell, StatsCell)>,
+}
+
+/// Reads the stages of the selected queues. The alerts of a queue apply only if it has none, so a queue that has never
+/// had a worker is omitted, and so is one whose stages don't all fit.
+pub fn collect(
+    view: &dyn View,
+    selected: &Overview,
+    now_ns: i64,
+) -> Result<Vec<StageMetrics>, StoreError> {
+    let intended = IntendedWaits::new(view);
+    let queues = selected.queues.iter().filter(|queue| {
+        let mut states = view
+            .counts()
+            .queue(&queue.name)
+            .into_iter()
+            .flat_map(|it| it.states.iter());
+        let is_custom =
+            queue.activity.has_custom_states || states.any(|(it, _)| is_custom_state(it));
+        is_custom && intended.claimed_states(&queue.name).next().is_some()
+    });
+    let queues: Vec<_> = queues.map(|queue| &queue.name).collect();
+    let histories = QueueHistory::read(view, queues.iter().map(|it| &***it), now_ns);
+    let recent = overview::recent_minutes(view, now_ns.max(view.header().now.wall_ns));
+    let recent = recent.begin_ns()..recent.end_ns();
+    let mut all = Vec::new();
+    for queue in queues {
+        let history = &histories[&**queue];
+        let stages = stage_waits::of_queue(view, &intended, (queue, history), now_ns)?;
+        if all.len() + stages.len() > MAX_STAGES {
+            break;
+        }
+        all.extend(stages.into_iter().map(|wait| {
+            let working = history.working_state(&wait.state).unwrap_or(&wait.state);
+            let events = || {
+                (
+                    history.sum(&wait.state, &recent),
+                    history.sum(working, &recent),
+                )
+            };
+            StageMetrics {
+                queue: queue.clone(),
+                waited_s: wait.since_ns.map_or(0, |at_ns| (now_ns - at_ns).max(0)) as f64 / 1e9,
+                in_flight: view.counts().lane(queue, working).in_flight,
+                events: selected.has_all_events.then(events),
+                wait,
+            }
+        }));
+    }
+    Ok(all)
+}
+
+/// Writes the metrics of the stages.
+pub fn write(text: &mut MetricsText, stages: &[StageMetrics]) {
+    text.gauges(
+        "corndogs_stage_waiting_seconds",
+        "Longest time for which a task has been claimable in a stage, in seconds. Per-stage metrics cover queues that have custom states and have had a worker",
+        stages.iter().map(|it| ([("queue", &*it.queue), ("state", &*it.wait.state)], it.waited_s)),
+    );
+    text.gauges(
+        "corndogs_stage_tasks",
+        "Tasks of a stage: waiting or in_flight",
+        stages.iter().flat_map(|it| {
+            [("waiting", it.wait.tasks), ("in_flight", it.in_flight)]
+                .map(|(condition, tasks)| (it.labels(("condition", condition)), tasks))
+        }),
+    );
+    text.gauges(
+        "corndogs_stage_wait_intended",
+        "1 for each stage whose tasks wait on purpose: resting (no worker has ever claimed from it), paused, or batch (its workers run periodically)",
+        stages.iter().filter_map(|it| {
+            let reason = match it.wait.intent? {
+                Intent::Resting => "resting",
+                Intent::Paused => "paused",
+                Intent::Batch => "batch",
+            };
+            Some((it.labels(("reason", reason)), 1))
+        }),
+    );
+    let known = stages
+        .iter()
+        .filter_map(|it| Some((it, it.events.as_ref()?)));
+    text.gauges(
+        "corndogs_stage_recent_events",
+        "Attempts in a stage during the last five complete minutes: claimed, completed, moved (to another stage) or failed (including expired leases)",
+        known.flat_map(|(it, (waiting, working))| {
+            [
+                ("claimed", waiting.count(Event::Claimed)),
+                ("completed", working.count(Event::Completed)),
+                ("moved", working.count(Event::Moved)),
+                ("failed", working.failures()),
+            ]
+            .map(|(event, count)| (it.labels(("event", event)), count))
+        }),
+    );
+}
+
+impl StageMetrics {
+    fn labels<'a>(&'a self, last: (&'a str, &'a str)) -> [(&'a str, &'a str); 3] {
+        [("queue", &self.queue), ("state", &self.wait.state), last]
+    }
+}
