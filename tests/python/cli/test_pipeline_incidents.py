@@ -108,7 +108,7 @@ def misspelled_state_until_its_tasks_are_moved(q, minute):
     if minute == 7:
         q.node.run("overview", "--check", code=FAILED)
     if minute == 10:
-        q.node.run("task", "update-many", "-q", q.name, "--state", "pakced", "--new-state", "packed", "--yes")
+        q.node.run("task", "update-many", "-q", q.name, "--state", "pakced", "--new-state", "packed")
     orders(q, paid="pakced" if 2 <= minute < 7 else "packed")
 
 
@@ -176,12 +176,12 @@ def test_problems_are_reported_with_their_stage(tmp_path):
 def test_nightly_stage_is_late_only_after_it_has_missed_a_night(tmp_path):
     with serve_webhook() as webhook, Stage(tmp_path / "server", webhook) as stage:
         q = Queue(stage, "orders")
-        for hour in range(0, 84, 6):
+        for hour in range(0, 78, 6):
             orders(q, packed="shipped" if hour in (18, 42) else None)
             stage.clock.advance(6 * 3600)
             orders(q, 0, packed=None)
             is_late = any("stage packed" in one["text"] for one in stage.node.json("overview")["incidents"] if not int(one["until"]))
-            assert is_late == (hour >= 78) or hour == 72, hour
+            assert is_late == (hour >= 72) or hour == 66, hour
 
 
 def test_metrics_describe_each_stage_of_a_pipeline(tmp_path):

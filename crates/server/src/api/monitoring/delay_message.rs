@@ -4,7 +4,7 @@ use corndogs_clock::durations;
 
 use super::late_stages::LateStage;
 use super::stage_message::StageMessage;
-use super::worker_messages::{describe_load, describe_overdue, describe_slowdown};
+use super::worker_messages::{IDLE_PUSH, describe_load, describe_overdue, describe_slowdown};
 use crate::api::convert::formatting::{escape_bidi, format_count, format_list, format_number};
 use crate::api::convert::responses::saturating_i64;
 use crate::diagnostics::worker_roster::{QueueWorkers, Roster};
@@ -196,7 +196,12 @@ impl DelayContext<'_> {
             facts.push(format!("keys or limits are held by {handlers}"));
         }
         let is_limited = facts.iter().any(|fact| !fact.is_empty());
-        if blockers.stages.is_empty() {
+        let has_never_run = !self.roster.queues.contains_key(&*queue.name)
+            && blockers
+                .stages
+                .iter()
+                .all(|it| !it.is_claimed && it.instead_of.is_none());
+        if blockers.stages.is_empty() || has_never_run {
             let is_unexplained = !is_limited && blockers.paused_function_tasks() == 0;
             facts.push(self.describe_workers(queue, is_unexplained));
         } else {
@@ -223,7 +228,7 @@ impl DelayContext<'_> {
             describe_overdue(overdue, self.roster.read_at)
         } else if waiting().any(|state| workers.states.contains(state)) {
             if is_unexplained && workers.idle_push == workers.connected {
-                return "its push workers are idle, so check that their endpoint is reachable and accepts requests".to_owned();
+                return IDLE_PUSH.to_owned();
             }
             describe_load(workers) + &self.describe_occupant(workers)
         } else {

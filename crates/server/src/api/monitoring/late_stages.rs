@@ -13,9 +13,6 @@ use crate::read::stage_waits::{self, Intent, QueueHistory, StageWait, loops};
 use crate::store::rows::{Name, is_custom_state};
 use crate::store::{StoreError, View};
 
-/// The maximum number of a queue's stages that its message describes.
-pub const MAX_DESCRIBED: usize = 3;
-
 /// A stage whose tasks have waited for long.
 pub struct LateStage {
     pub state: Name,

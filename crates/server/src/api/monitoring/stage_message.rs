@@ -2,11 +2,14 @@
 
 use corndogs_clock::durations;
 
-use super::late_stages::{LateStage, MAX_DESCRIBED};
-use super::worker_messages::{describe_load, describe_overdue, describe_slowdown};
+use super::late_stages::LateStage;
+use super::worker_messages::{IDLE_PUSH, describe_load, describe_overdue, describe_slowdown};
 use crate::api::convert::formatting::{format_count, format_list};
 use crate::diagnostics::worker_roster::{QueueWorkers, Roster};
 use crate::read::stage_waits::Intent;
+
+/// The maximum number of a queue's stages that its message describes.
+const MAX_DESCRIBED: usize = 3;
 
 /// Describes the stages of one queue.
 pub struct StageMessage<'a> {
@@ -77,10 +80,7 @@ impl StageMessage<'_> {
 
     fn describe_resting(&self, state: &str) -> String {
         let Some(workers) = self.roster.queues.get(self.queue) else {
-            return format!(
-                "its tasks wait in the state {state}, and no worker is connected to {}",
-                self.queue
-            );
+            return format!("its tasks wait in the state {state}, from which no worker claims");
         };
         let claimed = format_list(workers.states.iter().map(String::as_str), "state");
         format!("its tasks wait in the state {state}, but its workers claim from {claimed}")
@@ -89,6 +89,9 @@ impl StageMessage<'_> {
     fn describe_work(&self, stage: &LateStage, workers: &QueueWorkers) -> Vec<String> {
         if let Some(overdue) = self.overdue(workers) {
             return vec![overdue];
+        }
+        if !self.is_limited && workers.idle_push == workers.connected {
+            return vec![IDLE_PUSH.to_owned()];
         }
         let load =
             (!self.is_limited || workers.busy == workers.connected).then(|| describe_load(workers));

@@ -6,6 +6,9 @@ use crate::api::convert::formatting::format_count;
 use crate::diagnostics::worker_roster::{OverdueTasks, QueueWorkers};
 use crate::read::delay_analysis::Slowdown;
 
+pub const IDLE_PUSH: &str =
+    "its push workers are idle, so check that their endpoint is reachable and accepts requests";
+
 /// Describes how many of the workers are busy.
 pub fn describe_load(workers: &QueueWorkers) -> String {
     let load = match (workers.connected, workers.busy) {

@@ -2,7 +2,7 @@
 
 use crate::http::prometheus_text::MetricsText;
 use crate::read::intended_waits::IntendedWaits;
-use crate::read::overview::{self, Overview};
+use crate::read::overview::{self, Overview, QueueSummary};
 use crate::read::stage_waits::{self, Intent, QueueHistory, StageWait};
 use crate::store::rows::{Name, is_custom_state};
 use crate::store::stats::{Event, StatsCell};
@@ -29,16 +29,8 @@ pub fn collect(
     now_ns: i64,
 ) -> Result<Vec<StageMetrics>, StoreError> {
     let intended = IntendedWaits::new(view);
-    let queues = selected.queues.iter().filter(|queue| {
-        let mut states = view
-            .counts()
-            .queue(&queue.name)
-            .into_iter()
-            .flat_map(|it| it.states.iter());
-        let is_custom =
-            queue.activity.has_custom_states || states.any(|(it, _)| is_custom_state(it));
-        is_custom && intended.claimed_states(&queue.name).next().is_some()
-    });
+    let queues = selected.queues.iter();
+    let queues = queues.filter(|queue| is_pipeline(view, &intended, queue));
     let queues: Vec<_> = queues.map(|queue| &queue.name).collect();
     let histories = QueueHistory::read(view, queues.iter().map(|it| &***it), now_ns);
     let recent = overview::recent_minutes(view, now_ns.max(view.header().now.wall_ns));
@@ -68,6 +60,21 @@ pub fn collect(
         }));
     }
     Ok(all)
+}
+
+/// Whether a queue has had a worker, and a stage other than the default.
+fn is_pipeline(view: &dyn View, intended: &IntendedWaits, queue: &QueueSummary) -> bool {
+    let counts = view.counts().queue(&queue.name).into_iter();
+    let states = counts.flat_map(|counts| counts.states.iter());
+    let mut custom = states
+        .filter(|(state, _)| is_custom_state(state))
+        .peekable();
+    if custom.peek().is_none() && !queue.activity.has_custom_states {
+        return false;
+    }
+    let has_custom_waits = custom.any(|(_, count)| count.claimable() > 0);
+    let mut claimed = intended.claimed_states(&queue.name);
+    claimed.any(|state| has_custom_waits || is_custom_state(state))
 }
 
 /// Writes the metrics of the stages.
