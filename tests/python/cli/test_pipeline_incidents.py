@@ -138,6 +138,13 @@ def endless_loop(q, minute):
         move(q, claim(q, "review"), "paid")
 
 
+@bad(Want(2, 4, r"stage paid.*only worker is busy, a task takes \d\d s"))
+def batch_waits_for_a_slow_stage(q, minute):
+    orders(q, 40 if minute == 0 else 0, paid=None)
+    move(q, q.held, "packed")
+    q.held = claim(q, "paid", 1)
+
+
 @bad(Want(3, 6, "stage paid is paused"), never="late")
 def forgotten_pause_of_a_stage(q, minute):
     if minute == 1:

@@ -30,7 +30,7 @@ impl<'a> QueueHistory<'a> {
             return found;
         }
         for source in self.sources() {
-            for stage in served {
+            for stage in served.iter().filter(|stage| !resting.contains(stage)) {
                 let gets_tasks = |(_, sent): &(_, &Sent)| sent.to.contains_key(&***stage);
                 let Some((last, _)) = source.iter().rfind(gets_tasks) else {
                     continue;

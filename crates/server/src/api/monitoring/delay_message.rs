@@ -49,6 +49,8 @@ pub struct Blockers {
     moved_by_timeout: Option<(Name, Name)>,
     unintended_since_ns: Option<i64>,
     stages: Vec<LateStage>,
+    /// Whether it is a pipeline from which workers have ever claimed.
+    has_claims: bool,
 }
 
 impl Blockers {
@@ -71,6 +73,7 @@ impl Blockers {
                 true => intended.longest_other(name, &queue.waiting_states)?,
                 false => stages.iter().find(|it| it.counts).map(|it| it.since_ns),
             },
+            has_claims: !stages.is_empty() && intended.claimed_states(name).next().is_some(),
             stages,
             moved_by_timeout: intended.moved_by_timeout(name, &queue.waiting_states)?,
             holds: view.controls().holds().count(name),
@@ -196,11 +199,7 @@ impl DelayContext<'_> {
             facts.push(format!("keys or limits are held by {handlers}"));
         }
         let is_limited = facts.iter().any(|fact| !fact.is_empty());
-        let has_never_run = !self.roster.queues.contains_key(&*queue.name)
-            && blockers
-                .stages
-                .iter()
-                .all(|it| !it.is_claimed && it.instead_of.is_none());
+        let has_never_run = !blockers.has_claims && !self.roster.queues.contains_key(&*queue.name);
         if blockers.stages.is_empty() || has_never_run {
             let is_unexplained = !is_limited && blockers.paused_function_tasks() == 0;
             facts.push(self.describe_workers(queue, is_unexplained));

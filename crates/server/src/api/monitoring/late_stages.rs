@@ -113,7 +113,8 @@ fn diversions(
         let stages = stages.iter().filter(|it| wanted(it));
         stages.map(|it| &it.state).collect()
     };
-    let resting = states(&|it| it.intent == Some(Intent::Resting));
+    let resting =
+        states(&|it| it.intent == Some(Intent::Resting) && !roster.is_attended(queue, &it.state));
     let served = states(&|it| roster.is_attended(queue, &it.state));
     let mut found = history.diversions(&resting, &served);
     // A fixed deployment doesn't bring back the stranded tasks, so their incident lasts until they are moved.
