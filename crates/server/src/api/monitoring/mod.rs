@@ -10,6 +10,7 @@ pub(crate) mod incidents;
 mod late_stages;
 pub(super) mod live_causes;
 pub(super) mod overview;
+pub(super) mod pipeline;
 pub(super) mod scaler;
 mod selected_queues;
 pub(super) mod setting_changes;

@@ -30,6 +30,7 @@ macro_rules! files {
 }
 
 files! {
+    STYLE "queues/pipeline.css";
     STYLE "style.css";
     STYLE "vendor/uplot.css";
     SCRIPT "app.js";
@@ -57,6 +58,9 @@ files! {
     SCRIPT "queues/function-pauses.js";
     SCRIPT "queues/functions.js";
     SCRIPT "queues/groups.js";
+    SCRIPT "queues/pipeline.js";
+    SCRIPT "queues/pipeline-arrows.js";
+    SCRIPT "queues/pipeline-stage.js";
     SCRIPT "queues/queue.js";
     SCRIPT "queues/queues.js";
     SCRIPT "queues/settings-form.js";
