@@ -104,7 +104,7 @@ pub async fn warn_if_no_stage(client: &ClientFlags, queue: &str, state: &str) {
     if !stages.is_empty() && !stages.contains(state) {
         let meant = name_hints::did_you_mean(state, stages);
         let state = escape_name(state);
-        corndogs_console::notice::print_note(&format!(
+        print_note(&format!(
             "warning: no task has waited in the state {state}{meant}"
         ));
     }

@@ -234,6 +234,10 @@ groups:
               and max by (namespace, job, queue, state) (corndogs_stage_recent_events{event="claimed"}) == 0
               unless on (namespace, job, queue, state) corndogs_stage_tasks{condition="in_flight"} > 0
               unless on (namespace, job, queue, state) corndogs_stage_wait_intended
+              unless on (namespace, job, queue) (
+                max by (namespace, job, queue) (corndogs_queue_recent_events{event="claimed"}) == 0
+                and max by (namespace, job, queue) (corndogs_queue_tasks{condition="in_flight"}) > 0
+              )
             )
           )
           unless on (namespace, job, queue) corndogs_queue_paused == 1

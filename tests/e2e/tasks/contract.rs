@@ -63,6 +63,7 @@ async fn a_submit_has_defaults() {
         queue: "default".into(),
         current_state: "submitted".into(),
         auto_target_state: "submitted-working".into(),
+        stage: "submitted".into(),
         submit_time: task.submit_time,
         update_time: task.submit_time,
         ..Default::default()
@@ -140,6 +141,7 @@ async fn an_update_has_defaults_and_keeps_an_empty_payload() {
         priority: 0,
         timeout: 0,
         expires_at: 0,
+        stage: "updated".into(),
         update_time: updated.update_time,
         ..task.clone()
     };

@@ -301,6 +301,12 @@ tests:
       - {series: 'corndogs_stage_tasks{job="c",instance="1",queue="orders",state="shipped",condition="waiting"}', values: '3x30'}
       - {series: 'corndogs_stage_recent_events{job="c",instance="1",queue="orders",state="shipped",event="claimed"}', values: '0x30'}
       - {series: 'corndogs_stage_wait_intended{job="c",instance="1",queue="orders",state="shipped",reason="resting"}', values: '1x30'}
+      # A long task of another stage holds this queue's concurrency limit.
+      - {series: 'corndogs_queue_tasks{job="c",instance="1",queue="videos",condition="in_flight"}', values: '1x30'}
+      - {series: 'corndogs_queue_recent_events{job="c",instance="1",queue="videos",event="claimed"}', values: '0x30'}
+      - {series: 'corndogs_stage_waiting_seconds{job="c",instance="1",queue="videos",state="new"}', values: '0+60x30'}
+      - {series: 'corndogs_stage_tasks{job="c",instance="1",queue="videos",state="new",condition="waiting"}', values: '3x30'}
+      - {series: 'corndogs_stage_recent_events{job="c",instance="1",queue="videos",state="new",event="claimed"}', values: '0x30'}
       # Only approvals wait in this idle queue.
       - {series: 'corndogs_queue_waiting_seconds{job="c",instance="1",queue="loans"}', values: '9000+60x30'}
       - {series: 'corndogs_queue_tasks{job="c",instance="1",queue="loans",condition="waiting"}', values: '3x30'}

@@ -191,6 +191,36 @@ def test_nightly_stage_is_late_only_after_it_has_missed_a_night(tmp_path):
             assert is_late == (hour >= 72) or hour == 66, hour
 
 
+def open_incidents(stage):
+    return [one["text"] for one in stage.node.json("overview")["incidents"] if not int(one["until"])]
+
+
+def test_one_claim_after_a_long_outage_does_not_make_a_stage_periodic(tmp_path):
+    with serve_webhook() as webhook, Stage(tmp_path / "server", webhook) as stage:
+        q = Queue(stage, "orders")
+        for _ in range(4):
+            orders(q)
+            stage.clock.advance(30 * 60)
+        for _ in range(6):
+            orders(q, paid=None)
+            stage.clock.advance(30 * 60)
+        move(q, claim(q, "paid", 1), "packed")
+        stage.clock.advance(5 * 60)
+        orders(q, paid=None)
+        assert any("stage paid" in text for text in open_incidents(stage))
+
+
+def test_timed_pause_of_the_default_state_is_no_incident(tmp_path):
+    with serve_webhook() as webhook, Stage(tmp_path / "server", webhook) as stage:
+        q = Queue(stage, "mail")
+        q.traffic()
+        stage.node.run("queue", "pause", "mail", "--state", "submitted", "--for", "1d")
+        q.submit(3)
+        stage.clock.advance(40 * 60)
+        q.submit(1)
+        assert open_incidents(stage) == []
+
+
 def test_metrics_describe_each_stage_of_a_pipeline(tmp_path):
     with serve_webhook() as webhook, Stage(tmp_path / "server", webhook) as stage:
         q = Queue(stage, "orders")

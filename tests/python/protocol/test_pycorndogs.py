@@ -198,8 +198,8 @@ def test_new_fields_are_ignored(server):
     async def script(stub):
         task = (await stub.SubmitTask(pb.SubmitTaskRequest(queue="q", timeout=60))).task
         claimed = (await stub.GetNextTask(pb.GetNextTaskRequest(queue="q"))).task
-        attempt, expires_at = 10, 12
-        assert numbers(claimed) == {attempt, expires_at}
+        attempt, expires_at, stage = 10, 12, 35
+        assert numbers(claimed) == {attempt, expires_at, stage}
         assert max(field.number for field in pb.Task.DESCRIPTOR.fields) == 9
         # The client's requests don't contain the fencing token, so it isn't checked.
         completed = (await stub.CompleteTask(target(pb.CompleteTaskRequest, claimed))).task

@@ -136,12 +136,12 @@ pub fn count_blocked(view: &dyn View, queue: &str, blocking: &BlockingLimit) -> 
     }
 }
 
-fn live_states<'a>(view: &'a dyn View, queue: &str) -> impl Iterator<Item = &'a str> {
+fn live_states<'a>(view: &'a dyn View, queue: &'a str) -> impl Iterator<Item = &'a str> {
     let counts = view.counts().queue(queue).into_iter();
     let states = counts.flat_map(|counts| counts.states.iter());
     states
         .map(|(state, _)| &**state)
-        .filter(|state| *state != DEAD)
+        .filter(move |state| *state != DEAD && !view.controls().is_state_paused(queue, state))
 }
 
 fn first_waiting(

@@ -40,6 +40,15 @@ impl<'a> IntendedWaits<'a> {
         self.claimed().contains(&(queue, state))
     }
 
+    /// Whether the statistics have tracked every lane. Otherwise, a state with workers may seem to have none.
+    pub fn knows_all_claims(&self) -> bool {
+        let (stats, now_ns) = (self.view.stats(), self.view.header().now.wall_ns);
+        let mut rows = stats.rows_in(stats.window(0, now_ns, now_ns, Some(Resolution::Day)));
+        !rows.any(|(_, lane, cell)| {
+            lane.kind == SubjectKind::OtherLanes && cell.count(Event::Claimed) > 0
+        })
+    }
+
     /// The states of a queue from which workers have ever claimed.
     pub fn claimed_states<'s>(&'s self, queue: &'s str) -> impl Iterator<Item = &'s str> {
         let claimed: &BTreeSet<(&str, &str)> = self.claimed();

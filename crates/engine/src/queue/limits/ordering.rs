@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::queue::rules::stage;
 use crate::store::rows::{Task, TaskCondition, group_key};
 use crate::store::{Change, StoreError, View, ViewMut};
 use crate::version;
@@ -29,7 +28,8 @@ pub(crate) fn move_after(view: &impl View, change: &Change) -> Option<LaneMove> 
     }
 
     let held = before.is_in_flight() || before.waits_for_retry() || before.is_in_holder_lane();
-    let holds = held && !after.is_dead() && *stage::waited_in(view, before) == after.current_state;
+    let holds =
+        held && !after.is_dead() && *before.waited_in(view.header().version) == after.current_state;
     let lane_move = LaneMove {
         uuid: after.uuid,
         enters: holds,

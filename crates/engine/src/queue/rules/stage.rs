@@ -2,7 +2,7 @@
 
 use crate::now::Now;
 use crate::store::View;
-use crate::store::rows::{DEFAULT_STATES, Name, Task, TransitionKind};
+use crate::store::rows::{DEFAULT_STATES, Name, Task};
 use crate::version;
 
 /// Stores the states of a claim. A claim from `dead` keeps the stage in which the task died.
@@ -77,13 +77,4 @@ fn without_error(mut task: Task) -> Task {
     task.extras
         .edit(|extras| (extras.last_error, extras.error_details) = (Name::default(), None));
     task
-}
-
-/// The state of a task's last wait. Versions before 10 forget it once checkpoints have pushed the claim out of the history.
-pub(crate) fn waited_in<'a>(view: &impl View, task: &'a Task) -> &'a Name {
-    let mut transitions = task.history.newest_first();
-    match view.has(version::STAGES) || transitions.any(|one| one.kind == TransitionKind::Claimed) {
-        true => task.last_wait().1,
-        false => &task.current_state,
-    }
 }

@@ -10,8 +10,8 @@ use crate::queue::handlers::reports;
 use crate::queue::limits::consumption;
 use crate::queue::maintenance::start_deadline;
 use crate::queue::rules::declined::{Decline, decline};
+use crate::queue::rules::late_cancellation;
 use crate::queue::rules::release::{Retry, to_released, to_unstarted, with_error, worker_id};
-use crate::queue::rules::{late_cancellation, stage};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
@@ -53,7 +53,7 @@ fn to_waiting(view: &impl View, now: Now, before: &Task, release: &Release) -> T
     if !release.has_begun {
         let mut after = to_unstarted(view, now, before);
         if release.is_undelivered && view.has(version::RETURN_STATES) {
-            after.current_state = stage::waited_in(view, before).clone();
+            after.current_state = before.waited_in(view.header().version).clone();
         }
         return after;
     }

@@ -18,23 +18,31 @@ struct Run {
 impl QueueHistory<'_> {
     /// How long tasks may wait for the next run of a stage's workers; `None` if those don't run periodically.
     pub(super) fn batch_wait_ns(&self, stage: &Name) -> Option<i64> {
-        let periods = [
-            (Resolution::Minute, Resolution::Hour),
-            (Resolution::Hour, Resolution::Day),
-        ];
-        let waits = periods.into_iter().filter_map(|(resolution, period)| {
+        let [minutes, hours] = [Resolution::Minute, Resolution::Hour].map(|resolution| {
             let rows = self.rows(stage);
             let claims = rows.filter(|(slot, cell)| {
                 slot.resolution == resolution && cell.count(Event::Claimed) > 0
             });
-            let waits = claims.map(|(slot, cell)| {
+            runs(claims.map(|(slot, cell)| {
                 let wait_ns = cell.wait_times().max_us().saturating_mul(1000);
                 (slot, i64::try_from(wait_ns).unwrap_or(0))
-            });
-            expected_wait_ns(&runs(waits), period.length_ns(), self.now_ns)
+            }))
         });
-        waits.max()
+        let hourly = expected_wait_ns(&minutes, Resolution::Hour.length_ns(), self.now_ns);
+        let daily = expected_wait_ns(&hours, Resolution::Day.length_ns(), self.now_ns);
+        hourly.filter(|_| !is_recovery(&minutes, &hours)).max(daily)
     }
+}
+
+/// Minutes are retained only briefly, so the end of a steady stage's long outage would look like a first run.
+fn is_recovery(minutes: &[Run], hours: &[Run]) -> bool {
+    let [only] = minutes else { return false };
+    let mut earlier = hours
+        .iter()
+        .filter(|run| run.first.end_ns() <= only.first.begin_ns());
+    earlier
+        .next_back()
+        .is_some_and(|run| run.longest_wait_ns < MIN_WAIT_NS)
 }
 
 fn runs(waits: impl Iterator<Item = (SlotKey, i64)>) -> Vec<Run> {

@@ -164,6 +164,12 @@ impl Controls {
         control.is_some_and(|control| control.settings.paused_functions.contains_key(function))
     }
 
+    /// Whether any state of a queue is paused.
+    pub fn pauses_states(&self, queue: &str) -> bool {
+        let control = self.get(queue);
+        control.is_some_and(|control| !control.settings.paused_states.is_empty())
+    }
+
     /// Whether one state of a queue is paused. This is independent of a pause of the whole queue.
     pub fn is_state_paused(&self, queue: &str, state: &str) -> bool {
         let control = self.get(queue);

@@ -41,6 +41,7 @@ pub fn read(
     let is_pipeline = |queue: &&QueueSummary| {
         queue.late.is_some()
             && (queue.waiting_states.iter().any(|it| is_custom_state(it))
+                || view.controls().pauses_states(&queue.name)
                 || queue.activity.has_custom_states
                     && intended.claimed_states(&queue.name).any(is_custom_state))
     };

@@ -24,7 +24,7 @@ pub struct Roster {
     /// The queues that have a connected worker.
     pub queues: BTreeMap<String, QueueWorkers>,
     /// The queues and states that a worker has polled lately, even if it no longer counts as connected.
-    polled: BTreeSet<(String, String)>,
+    pub(super) polled: BTreeSet<(String, String)>,
     pub missing_nodes: Vec<u64>,
     pub is_truncated: bool,
     pub read_at: i64,

@@ -1,5 +1,7 @@
 //! Per-stage metrics of pipelines. They are gauges for the same reasons as those of queues.
 
+use std::cell::LazyCell;
+
 use crate::http::prometheus_text::MetricsText;
 use crate::read::intended_waits::IntendedWaits;
 use crate::read::overview::{self, Overview, QueueSummary};
@@ -22,7 +24,7 @@ pub struct StageMetrics {
 }
 
 /// Reads the stages of the selected queues. The alerts of a queue apply only if it has none, so a queue that has never
-/// had a worker is omitted, and so is one whose stages don't all fit.
+/// had a worker is omitted, and so is one whose stages don't all fit or were not all tracked.
 pub fn collect(
     view: &dyn View,
     selected: &Overview,
@@ -35,12 +37,15 @@ pub fn collect(
     let histories = QueueHistory::read(view, queues.iter().map(|it| &***it), now_ns);
     let recent = overview::recent_minutes(view, now_ns.max(view.header().now.wall_ns));
     let recent = recent.begin_ns()..recent.end_ns();
+    let knows_all_claims = LazyCell::new(|| intended.knows_all_claims());
     let mut all = Vec::new();
     for queue in queues {
         let history = &histories[&**queue];
         let stages = stage_waits::of_queue(view, &intended, (queue, history), now_ns)?;
-        if all.len() + stages.len() > MAX_STAGES {
-            break;
+        let may_have_workers =
+            |wait: &StageWait| wait.intent == Some(Intent::Resting) && !*knows_all_claims;
+        if all.len() + stages.len() > MAX_STAGES || stages.iter().any(may_have_workers) {
+            continue;
         }
         all.extend(stages.into_iter().map(|wait| {
             let working = history.working_state(&wait.state).unwrap_or(&wait.state);
@@ -62,8 +67,11 @@ pub fn collect(
     Ok(all)
 }
 
-/// Whether a queue has had a worker, and a stage other than the default.
+/// Whether a queue has a paused stage, or has had a worker and a stage other than the default.
 fn is_pipeline(view: &dyn View, intended: &IntendedWaits, queue: &QueueSummary) -> bool {
+    if view.controls().pauses_states(&queue.name) {
+        return true;
+    }
     let counts = view.counts().queue(&queue.name).into_iter();
     let states = counts.flat_map(|counts| counts.states.iter());
     let mut custom = states

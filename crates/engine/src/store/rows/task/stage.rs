@@ -6,6 +6,7 @@
 use std::sync::LazyLock;
 
 use super::{DEAD, Name, Task, TransitionKind};
+use crate::version;
 
 /// The state in which a task waits, and the state that a claim moves it to.
 pub type States = (Name, Name);
@@ -72,6 +73,15 @@ impl Task {
             && last.is_some_and(|last| last.kind == TransitionKind::Updated)
             && !after.is_dead()
             && after.current_state != *self.stage()
+    }
+
+    /// The state of its last wait. Cluster versions before 10 forget it once checkpoints have pushed the claim out of the history.
+    pub fn waited_in(&self, version: u32) -> &Name {
+        let mut kinds = self.history.newest_first().map(|one| one.kind);
+        match version::STAGES.is_in(version) || kinds.any(|kind| kind == TransitionKind::Claimed) {
+            true => self.last_wait().1,
+            false => &self.current_state,
+        }
     }
 
     /// The state in which the last claim held the task, if that is known.

@@ -144,7 +144,7 @@ impl<'a> Sampler<'a> {
             page.rows.iter().for_each(|row| self.payloads.charge(row));
             rows.extend(page.rows);
             after = page.resume;
-            if after.is_none() || self.payloads.is_spent() {
+            if after.is_none() || self.payloads.is_spent() || rows.len() >= MAX_FINISHED_TASKS {
                 break;
             }
         }
