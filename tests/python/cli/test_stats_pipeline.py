@@ -63,7 +63,7 @@ def test_stages_that_share_a_working_state_keep_their_own_routes_and_tasks(order
     assert flagged(found, "sharesWorkingState") == list(found)
 
 
-def test_bottleneck_is_the_stage_whose_workers_are_behind_and_never_a_resting_state(orders, clock):
+def test_bottleneck_is_the_stage_whose_workers_are_behind_and_never_a_resting_or_paused_one(orders, clock):
     orders.submit("new", 3)
     orders.move("new", "paid", 2)
     orders.move("paid", "shipped")
@@ -74,7 +74,8 @@ def test_bottleneck_is_the_stage_whose_workers_are_behind_and_never_a_resting_st
     found = stages(orders)
     assert (flagged(found, "isBottleneck"), flagged(found, "isResting")) == (["paid"], ["shipped"])
     orders.call("SetQueue", queue="orders", pauseState={"state": "paid", "paused": True})
-    assert flagged(stages(orders), "isPaused") == ["paid"]
+    found = stages(orders)
+    assert (flagged(found, "isPaused"), flagged(found, "isBottleneck")) == (["paid"], ["new"])
 
 
 def test_idle_pipeline_keeps_its_stages_and_has_no_bottleneck(orders, clock):

@@ -171,7 +171,8 @@ fn find_bottleneck(stages: &[PipelineStage], includes_now: bool) -> Option<usize
     let longest = |wait_ms: fn(&PipelineStage) -> i64| {
         let candidates = stages.iter().enumerate();
         candidates
-            .filter(|(_, stage)| !stage.is_resting && wait_ms(stage) >= MIN_BOTTLENECK_WAIT_MS)
+            .filter(|(_, stage)| !stage.is_resting && !stage.is_paused)
+            .filter(|(_, stage)| wait_ms(stage) >= MIN_BOTTLENECK_WAIT_MS)
             .max_by_key(|(_, stage)| wait_ms(stage))
             .map(|(at, _)| at)
     };
