@@ -8,7 +8,7 @@ use tonic::{Request, Status};
 use crate::common::worker_stream::{Worker, complete_by_attempt, credit, hello};
 use crate::common::{Api, Server, http_call, wait_until};
 
-const CAPABILITIES: [&str; 15] = [
+const CAPABILITIES: [&str; 16] = [
     "reasons",
     "further_tasks",
     "steps",
@@ -23,6 +23,7 @@ const CAPABILITIES: [&str; 15] = [
     "abandoned_handlers",
     "strict_cancel",
     "claim_next",
+    "stages",
     "ordered_queues",
 ];
 
@@ -93,7 +94,7 @@ async fn capabilities_come_with_tasks_and_after_changes() {
         .await;
     assert_eq!(
         worker.capabilities,
-        [&CAPABILITIES[..14], &CAPABILITIES[..]]
+        [&CAPABILITIES[..15], &CAPABILITIES[..]]
     );
 
     let claim = json!({"next": {"queue": "q", "waitMs": 30_000}, "maxTasks": 1});

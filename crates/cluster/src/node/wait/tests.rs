@@ -259,6 +259,8 @@ impl Harness {
             self.lines.issue_wakeups(now, claimable),
             self.model.issue_wakeups()
         );
+        // The dispatcher does this before it issues wakeups, and again at its next check.
+        self.lines.take_changed_queues();
         assert!(!self.lines.is_due());
         assert_eq!(self.lines.is_empty(), self.model.claims.is_empty());
         for number in 0..3 {

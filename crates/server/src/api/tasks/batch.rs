@@ -201,6 +201,9 @@ mod tests {
         Task,
     };
 
+    /// The longest name that requests may have, with the suffix of a default working state.
+    const MAX_STATE_BYTES: usize = 255 + "-working".len();
+
     /// Checks the computed bound, and collects the fields that are set in the response.
     fn assert_size(task: Task, set: &mut BTreeSet<String>) {
         let answered = responses::task_to_proto(&TaskRow::Live(Arc::new(task.clone()))).unwrap();
@@ -327,8 +330,8 @@ mod tests {
             uuid: Uuid::max(),
             seq: u64::MAX,
             queue: name.as_str().into(),
-            current_state: name.as_str().into(),
-            auto_target_state: name.as_str().into(),
+            current_state: name[..len.min(MAX_STATE_BYTES)].into(),
+            auto_target_state: name[..len.min(MAX_STATE_BYTES)].into(),
             submit_time_ns: number,
             update_time_ns: 1 << 60,
             timeout_s: number,
@@ -372,8 +375,8 @@ mod tests {
         let list_item_and_uuid = 6 + 36;
         let longest =
             (with_longest_numbers(task_descriptor()).encoded_len() + list_item_and_uuid) as u64;
-        // The bound counts all texts except this one.
-        let longest = longest + 255;
+        // The bound counts all texts except the stage.
+        let longest = longest + MAX_STATE_BYTES as u64;
         assert!(longest <= response_bytes(&minimal_task()), "{longest}");
     }
 
