@@ -106,7 +106,8 @@ def row_79_a_finished_task_runs_again_with_its_kept_or_a_new_payload(trial):
     with pytest.raises(Refused):
         client.do("rerun", uuid=str(uuid4()))
     for order, uuid in ((2, client.do("rerun", uuid=kept)), (3, client.do("rerun", uuid=dropped, arguments={"order": 3}))):
-        assert client.do("get", uuid=uuid) == {"uuid": uuid, "status": "waiting", "arguments": {"order": order}}
+        task = client.do("get", uuid=uuid)
+        assert (task["uuid"], task["status"], task["arguments"]) == (uuid, "waiting", {"order": order})
 
 
 def without_conditions(data):

@@ -49,6 +49,7 @@ describe("a client", { concurrency: true }, () => {
       name: "rich",
       queue: "options",
       state: "submitted",
+      stage: "submitted",
       input: { order: 7, org: "acme" },
       metadata: { function: "rich", org: "acme", from: "submit", kept: "yes" },
       unique: "order-7",

@@ -32,7 +32,7 @@ OTHER_WANTS = {
 
 def without_tenth_death(lines):
     """A count is reported again when it has grown tenfold, and so is that of the routine deaths."""
-    tenth = rf"continues.*(latest: 1\d dead with “{ROUTINE}|1\d tasks are dead in \w+: “{ROUTINE})"
+    tenth = rf"continues.*(latest: 1\d dead with “{ROUTINE}|1\d tasks are dead in \w+ \(stage routine\): “{ROUTINE})"
     return [(at, line) for at, line in lines if not re.search(tenth, line)]
 
 

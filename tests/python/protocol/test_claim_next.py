@@ -285,7 +285,8 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 
 
 def test_almost_full_disk_skips_only_the_claim(small_disk: Path, start: Callable[..., Server]) -> None:
-    api = Api(start(home=small_disk).port)
+    server = start(home=small_disk)
+    api = Api(server.port)
     wait_for_capability(api)
     task = api.running()
     api.call("SubmitTasks", tasks=[api.new_task()] * 2)
@@ -293,6 +294,8 @@ def test_almost_full_disk_skips_only_the_claim(small_disk: Path, start: Callable
     # With 32 MiB, the server delays claims, but still accepts completions.
     with open(small_disk / "filler", "wb") as filler:
         os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(small_disk).free - (32 << 20))
+    # The incident can begin while the file is still growing.
+    until(lambda: metric(server.http_port, "corndogs_disk_free_bytes") < 33 << 20, "the check of the filled disk")
     until(lambda: "disk" in [it.kind for it in api.call("GetOverview", with_incidents=True).incidents], "the incident")
     assert api.finish("CompleteTask", task, key="first") == first
     assert not api.finish("CompleteTask", first.claimed_task, key="second").HasField("claimed_task")

@@ -39,6 +39,8 @@ NOT_RUN = {
     ("README.md", "pip install grpcio-tools"): "the same",
     ("README.md", "docker build"): "it needs Docker and Kubernetes; test_docs.py renders the chart with its options",
     ("docs/operations/notifications.md", "{"): "the server sends it; test_notifications.py receives such messages",
+    ("docs/operations/alerts.md", "- alert: ApprovalIsOverdue"): "test_alerts.py evaluates it",
+    ("docs/operations/monitoring.md", "max by (queue, state)"): "the same",
     ("docs/guides/sidekiq.md", "# config/initializers"): "test_sidekiq.py runs it",
     ("docs/guides/sidekiq.md", "class SyncJob"): "the same",
     ("docs/guides/sidekiq.md", "p Corndogs::Sidekiq"): "the same",
