@@ -83,6 +83,8 @@ const HIDDEN_FIELDS: &[&str] = &[
     "Task.requested_retries",
     "Task.requeue_time",
     "Task.is_lease_expired",
+    "Task.overrun",
+    "ExtendTaskResponse.exceeded_time_limit",
     "FailTaskRequest.payload",
     "GetQueueResponse.max_payload",
     "ListTasksResponse.progress",

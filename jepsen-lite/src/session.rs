@@ -72,7 +72,11 @@ impl Session {
             // A held task makes the server respond immediately.
             let uuid = self.random.uuid().to_string();
             let hello = WorkHello {
-                held: vec![WorkLease { uuid, attempt: 1 }],
+                held: vec![WorkLease {
+                    uuid,
+                    attempt: 1,
+                    ..WorkLease::default()
+                }],
                 ..WorkHello::default()
             };
             if let Ok(mut stream) = self.open_stream(hello, 0, None).await

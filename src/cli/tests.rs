@@ -32,7 +32,10 @@ fn responses_in_json_have_every_field() {
             ..Default::default()
         }),
         json(&CancelTaskResponse { task: task() }),
-        json(&ExtendTaskResponse { task: task() }),
+        json(&ExtendTaskResponse {
+            task: task(),
+            exceeded_time_limit: 0,
+        }),
     ] {
         assert_eq!(shown, with_task);
     }

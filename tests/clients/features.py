@@ -6,7 +6,7 @@ from collections.abc import Callable
 from sidekiq import HAS_RUBY
 
 FEATURES = {"hooks", "library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
-FEATURES |= {"last_progress", "moves", "task_logs"}
+FEATURES |= {"last_progress", "log_records", "moves", "progress_bars", "stacks", "task_logs"}
 CAPABILITIES = {
     "reasons",
     "release",
@@ -22,6 +22,7 @@ CAPABILITIES = {
     "queue_time_limit",
     "task_log_calls",
     "stages",
+    "overruns",
 }
 """What a row may need of the server. Servers before 0.3.0 announce none of them."""
 
@@ -29,11 +30,11 @@ IS_RELEASED_SERVER = os.environ.get("CORNDOGS_TEST_SERVER") == "released"
 MISSING_CAPABILITIES = CAPABILITIES if IS_RELEASED_SERVER else set(os.environ.get("CORNDOGS_TEST_SERVER_LACKS", "").split())
 # The Python client has all features.
 _WORKER_FEATURES = {
-    "go": FEATURES,
-    "typescript": FEATURES,
-    "rust": FEATURES - {"hooks", "moves"},
-    "cli": FEATURES - {"hooks", "library", "last_progress", "moves", "task_logs"},
-    "sidekiq": {"lifecycle", "polling", "task_logs", "weights"},
+    "go": FEATURES - {"progress_bars"},
+    "typescript": FEATURES - {"progress_bars", "stacks"},
+    "rust": FEATURES - {"hooks", "moves", "progress_bars", "stacks"},
+    "cli": FEATURES - {"hooks", "library", "last_progress", "log_records", "moves", "progress_bars", "stacks", "task_logs"},
+    "sidekiq": {"lifecycle", "log_records", "polling", "stacks", "task_logs", "weights"},
     "external": set(os.environ.get("CORNDOGS_TEST_FEATURES", "stream").split()),
 }
 _SIDEKIQ_DIFFERS = {

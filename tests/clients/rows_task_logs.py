@@ -2,6 +2,7 @@
 
 import re
 import signal
+import threading
 
 import grpc
 from features import needs
@@ -91,7 +92,7 @@ def row_105_a_flood_keeps_its_start_and_its_end(trial: Trial) -> None:
 
 
 @needs_logs
-def row_105_no_outcome_waits_for_a_log_which_is_sent_again(trial: Trial) -> None:
+def row_105_a_rejected_log_is_sent_again(trial: Trial) -> None:
     gate = trial.gate()
     gate.refuse = lambda call: grpc.StatusCode.PERMISSION_DENIED if call.method == "WriteTaskLogs" else None
     logging_worker(trial, "all", gate)
@@ -138,3 +139,71 @@ def row_105_an_earlier_server_causes_one_warning_and_changes_no_outcome(trial: T
         worker.logs("task logs")
     trial.ends(trial.submit(log("line")))
     assert worker.log().count("task logs") == 1
+
+
+@needs_logs
+def row_112_no_outcome_waits_for_a_log_call_that_hangs(trial: Trial) -> None:
+    gate, may_continue = trial.gate(), threading.Event()
+    gate.refuse = lambda call: call.method == "WriteTaskLogs" and may_continue.wait() and None or None
+    logging_worker(trial, "all", gate)
+    try:
+        first = trial.submit(log("line"))
+        until(lambda: gate.of("WriteTaskLogs"), "a call")
+        # A worker that waited for each call's deadline would need minutes.
+        uuids = [trial.submit(log("line"), *steps, maxAttempts=1) for steps in [[], [FAIL]] * 15]
+        until(lambda: trial.task(uuids[-1])["status"] == "dead", "the last outcome")
+        assert [trial.task(uuid)["status"] for uuid in uuids[:-2]] == ["completed", "dead"] * 14
+        assert len(gate.of("WriteTaskLogs")) < 15
+    finally:
+        may_continue.set()
+    trial.await_log(first, "line 0")
+
+
+def record(case: str) -> dict[str, object]:
+    return {"do": "log_record", "case": case}
+
+
+@needs("log_records", "task_log_calls")
+def row_113_nothing_is_stored_that_the_application_suppresses_or_masks(trial: Trial) -> None:
+    worker = logging_worker(trial, "all")
+    uuid = trial.submit(record("suppressed"), record("masked"), log("last"))
+    stored = trial.await_log(uuid, "last 0")
+    worker.logs("last 0")
+    for text in stored, worker.log():
+        assert "signed in" in text and "***" in text
+        assert "hidden" not in text and "hunter2" not in text
+
+
+@needs("log_records", "task_log_calls")
+def row_113_the_fields_that_the_application_prints_are_stored(trial: Trial) -> None:
+    worker = logging_worker(trial, "all")
+    stored = trial.await_log(trial.submit(record("fields"), log("last")), "last 0")
+    worker.logs("last 0")
+    for text in stored, worker.log():
+        assert all(part in text for part in ("payment declined", "order", "4711", "card_expired")), text
+
+
+@needs("log_records", "task_log_calls")
+def row_114_capture_changes_neither_the_outcome_nor_the_applications_output(trial: Trial) -> None:
+    outputs = []
+    for mode in "off", "all":
+        worker = logging_worker(trial, mode)
+        uuid = trial.submit(log("first"), *map(record, ["suppressed", "masked", "fields", "unprintable"]), log("last"))
+        assert trial.ends(uuid)["task"]["attempt"] == "1"
+        worker.logs("last 0")
+        printed = re.search(r"(?s)first 0.*last 0", worker.log())[0]
+        # Timestamps, ids and addresses differ between the runs.
+        outputs.append(re.sub(r"\w*\d[\w-]*|tid=\w+", "N", printed))
+        worker.process.send_signal(signal.SIGTERM)
+        worker.ended()
+    assert outputs[0] == outputs[1]
+    trial.await_log(uuid, "last 0")
+
+
+@needs("progress_bars", "task_log_calls")
+def row_115_a_progress_bar_displaces_no_other_line(trial: Trial) -> None:
+    logging_worker(trial, "all")
+    bar = {"do": "bar", "times": 3000}
+    stored = trial.await_log(trial.submit(bar, log("warning"), bar, log("last")), "last 0")
+    assert "warning 0" in stored and "3000/3000" in stored
+    assert "omitted]" not in stored and "\r" not in stored

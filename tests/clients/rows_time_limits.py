@@ -1,7 +1,11 @@
 """Rows of the contract about a queue's time limit, which the server enforces."""
 
+import re
+import time
+
 from features import needs
 from harness import Trial, until
+from rows_handlers import POLLING_LEASE_S
 from rows_prefetch import await_claim
 from rows_tasks import STAY, WAIT
 
@@ -40,3 +44,36 @@ def row_102_a_queues_time_limit_does_not_count_the_wait_of_prefetched_tasks(tria
         worker.wait("cancelled", uuid)
         assert "time limit" in trial.task(uuid)["task"]["lastError"]
         assert trial.task(uuid)["status"] == "retrying"
+
+
+@needs("lifecycle", "overruns")
+def row_116_the_retry_after_a_queues_time_limit_waits_for_the_handlers_end(trial: Trial) -> None:
+    trial.call("SetQueue", queue=trial.queue, timeLimit=1)
+    first = trial.worker(lease_s=POLLING_LEASE_S)
+    uuid = trial.submit(STAY, maxAttempts=3, retryBackoff={"initial": 1, "jitterPercent": 0})
+    first.wait("cancelled", uuid)
+    trial.call("SetQueue", queue=trial.queue, timeLimit=0)
+    first.logs("queue's time limit of 1 ?s")
+    second = trial.worker()
+    second.do("go")
+    until(lambda: time.time_ns() > failed_at(trial, uuid) + 2e9, "the end of the backoff")
+    trial.ends(trial.submit())
+    assert not second.of("begun", uuid) and trial.task(uuid)["task"]["attempt"] == "1"
+    first.do("go")
+    assert trial.ends(uuid)["task"]["failedAttempts"] == "1"
+    assert not re.search("lease lost|lost its lease|no longer exists", first.log())
+
+
+def failed_at(trial: Trial, uuid: str) -> int:
+    transitions = trial.call("GetTaskHistory", uuid=uuid)["transitions"]
+    return next(int(each["time"]) for each in transitions if "time limit" in each.get("error", ""))
+
+
+@needs("lifecycle", "stacks", "overruns")
+def row_116_a_queues_time_limit_reports_the_handlers_stack(trial: Trial) -> None:
+    trial.call("SetQueue", queue=trial.queue, timeLimit=1)
+    trial.worker(lease_s=POLLING_LEASE_S)
+    uuid = trial.submit(WAIT, maxAttempts=1)
+    found = until(lambda: (found := trial.task(uuid))["status"] == "dead" and "errorDetails" in found and found, "the stack")
+    assert "queue's time limit of 1s" in found["task"]["lastError"]
+    assert re.search(r"adapter|contract|python\.py|sidekiq_app", found["errorDetails"]["stackTrace"]), found

@@ -33,6 +33,7 @@ pub fn hello(session: &str, held: &[&Task]) -> WorkRequest {
     let lease = |task: &&Task| WorkLease {
         uuid: task.uuid.clone(),
         attempt: task.attempt,
+        ..WorkLease::default()
     };
     WorkRequest {
         hello: Some(WorkHello {

@@ -114,6 +114,7 @@ def old_server(release: Release, results: Results) -> None:
     messages = {"handler_reports": "HandlerReport", "step_order": "StepPoll", "abandoned_handlers": "AbandonedHandlers"}
     messages["task_log_calls"] = "WriteTaskLogs"
     messages["stages"] = "clear_steps"
+    messages["overruns"] = "Overrun"
     messages["strict_cancel"] = messages["abandoned_handlers"]
     lacks = [name for name in messages if messages[name] not in protocol]
     gates = "".join(path.read_text(encoding="utf-8") for path in release.tree.root.glob("crates/*/src/version.rs"))

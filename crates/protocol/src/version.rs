@@ -160,6 +160,8 @@ gates! {
     10 MOVE_COUNTS "The statistics count the attempts that end with a move to another stage."
     10 STATE_PAUSES "A queue's settings can pause single states."
     10 BULK_CLAIM_TIMEOUTS "A bulk update's timeout replaces a task's claim timeout."
+    10 OVERRUNS "A task stores the attempt that exceeded its queue's time limit, whose retry waits for the handler's end."
+    10 LOG_OWNERS "A page of a task log stores its task's uuid."
 }
 
 /// Enables the test version in debug builds.

@@ -315,6 +315,7 @@ pub fn work_hello(claim: &Claim, held: &[ObservedTask], session: &str) -> WorkHe
     let held = held.iter().map(|task| WorkLease {
         uuid: task.uuid.clone(),
         attempt: task.attempt,
+        ..WorkLease::default()
     });
     WorkHello {
         claim: Some(convert::claim_request(claim)),

@@ -24,6 +24,7 @@ const CAPABILITIES: [&str; 16] = [
     "strict_cancel",
     "claim_next",
     "stages",
+    "overruns",
     "ordered_queues",
 ];
 

@@ -53,7 +53,7 @@ HANDLER_STATE_RUNNING: HandlerState
 HANDLER_STATE_ENDED: HandlerState
 
 class Task(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "submit_time", "update_time", "timeout", "payload", "priority", "attempt", "worker", "expires_at", "not_before", "metadata", "unique_key", "claim_timeout", "max_attempts", "retry_backoff", "last_error", "keep_result", "start_by", "progress", "join", "run", "costs", "used", "failed_attempts", "step_count", "is_canceling", "reports_handler", "is_reserved", "requested_retries", "requeue_time", "is_lease_expired", "stage")
+    __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "submit_time", "update_time", "timeout", "payload", "priority", "attempt", "worker", "expires_at", "not_before", "metadata", "unique_key", "claim_timeout", "max_attempts", "retry_backoff", "last_error", "keep_result", "start_by", "progress", "join", "run", "costs", "used", "failed_attempts", "step_count", "is_canceling", "reports_handler", "is_reserved", "requested_retries", "requeue_time", "is_lease_expired", "stage", "overrun")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -110,6 +110,7 @@ class Task(_message.Message):
     REQUEUE_TIME_FIELD_NUMBER: _ClassVar[int]
     IS_LEASE_EXPIRED_FIELD_NUMBER: _ClassVar[int]
     STAGE_FIELD_NUMBER: _ClassVar[int]
+    OVERRUN_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -145,7 +146,16 @@ class Task(_message.Message):
     requeue_time: int
     is_lease_expired: bool
     stage: str
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., submit_time: _Optional[int] = ..., update_time: _Optional[int] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., expires_at: _Optional[int] = ..., not_before: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., unique_key: _Optional[str] = ..., claim_timeout: _Optional[int] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., last_error: _Optional[str] = ..., keep_result: bool = ..., start_by: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., join: _Optional[_Union[Join, _Mapping]] = ..., run: _Optional[str] = ..., costs: _Optional[_Mapping[str, int]] = ..., used: _Optional[_Mapping[str, int]] = ..., failed_attempts: _Optional[int] = ..., step_count: _Optional[int] = ..., is_canceling: bool = ..., reports_handler: bool = ..., is_reserved: bool = ..., requested_retries: _Optional[int] = ..., requeue_time: _Optional[int] = ..., is_lease_expired: bool = ..., stage: _Optional[str] = ...) -> None: ...
+    overrun: Overrun
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., submit_time: _Optional[int] = ..., update_time: _Optional[int] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., expires_at: _Optional[int] = ..., not_before: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., unique_key: _Optional[str] = ..., claim_timeout: _Optional[int] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., last_error: _Optional[str] = ..., keep_result: bool = ..., start_by: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., join: _Optional[_Union[Join, _Mapping]] = ..., run: _Optional[str] = ..., costs: _Optional[_Mapping[str, int]] = ..., used: _Optional[_Mapping[str, int]] = ..., failed_attempts: _Optional[int] = ..., step_count: _Optional[int] = ..., is_canceling: bool = ..., reports_handler: bool = ..., is_reserved: bool = ..., requested_retries: _Optional[int] = ..., requeue_time: _Optional[int] = ..., is_lease_expired: bool = ..., stage: _Optional[str] = ..., overrun: _Optional[_Union[Overrun, _Mapping]] = ...) -> None: ...
+
+class Overrun(_message.Message):
+    __slots__ = ("attempt", "time_limit")
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    TIME_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    attempt: int
+    time_limit: int
+    def __init__(self, attempt: _Optional[int] = ..., time_limit: _Optional[int] = ...) -> None: ...
 
 class Join(_message.Message):
     __slots__ = ("parts", "left", "is_held_back", "if_part_fails")
@@ -545,10 +555,12 @@ class ExtendTaskRequest(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., attempt: _Optional[int] = ..., timeout: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., only_progress: bool = ..., handler: _Optional[_Union[HandlerReport, _Mapping]] = ..., only_handler: bool = ...) -> None: ...
 
 class ExtendTaskResponse(_message.Message):
-    __slots__ = ("task",)
+    __slots__ = ("task", "exceeded_time_limit")
     TASK_FIELD_NUMBER: _ClassVar[int]
+    EXCEEDED_TIME_LIMIT_FIELD_NUMBER: _ClassVar[int]
     task: Task
-    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ...) -> None: ...
+    exceeded_time_limit: int
+    def __init__(self, task: _Optional[_Union[Task, _Mapping]] = ..., exceeded_time_limit: _Optional[int] = ...) -> None: ...
 
 class SubmitTasksRequest(_message.Message):
     __slots__ = ("tasks",)
@@ -942,12 +954,14 @@ class WorkHello(_message.Message):
     def __init__(self, claim: _Optional[_Union[GetNextTaskRequest, _Mapping]] = ..., held: _Optional[_Iterable[_Union[WorkLease, _Mapping]]] = ..., session: _Optional[str] = ...) -> None: ...
 
 class WorkLease(_message.Message):
-    __slots__ = ("uuid", "attempt")
+    __slots__ = ("uuid", "attempt", "exceeded_time_limit")
     UUID_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    EXCEEDED_TIME_LIMIT_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     attempt: int
-    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ...) -> None: ...
+    exceeded_time_limit: int
+    def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., exceeded_time_limit: _Optional[int] = ...) -> None: ...
 
 class WorkAct(_message.Message):
     __slots__ = ("id", "submit", "complete", "fail", "extend", "update", "cancel", "save_step", "suspend", "release", "begin_step", "key")

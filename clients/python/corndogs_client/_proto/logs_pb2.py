@@ -15,7 +15,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!corndogs_client/_proto/logs.proto\x12\x18\x63orndogs_client.v1alpha1\"N\n\x14WriteTaskLogsRequest\x12\x36\n\x06writes\x18\x01 \x03(\x0b\x32&.corndogs_client.v1alpha1.TaskLogWrite\"j\n\x0cTaskLogWrite\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\x0f\n\x07\x61ttempt\x18\x02 \x01(\x03\x12\x0c\n\x04text\x18\x03 \x01(\t\x12\x0c\n\x04page\x18\x04 \x01(\x03\x12\x0e\n\x06offset\x18\x05 \x01(\x03\x12\x0f\n\x07\x64iscard\x18\x06 \x01(\x08\"(\n\x15WriteTaskLogsResponse\x12\x0f\n\x07\x64ropped\x18\x01 \x03(\x05\"I\n\x13ReadTaskLogsRequest\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\x0f\n\x07\x61ttempt\x18\x02 \x01(\x03\x12\x13\n\x0b\x66rom_offset\x18\x03 \x01(\x03\"\x89\x01\n\x14ReadTaskLogsResponse\x12\x0f\n\x07\x61ttempt\x18\x01 \x01(\x03\x12:\n\x08segments\x18\x02 \x03(\x0b\x32(.corndogs_client.v1alpha1.TaskLogSegment\x12\x12\n\nend_offset\x18\x03 \x01(\x03\x12\x10\n\x08\x61ttempts\x18\x04 \x03(\x03\"5\n\x0eTaskLogSegment\x12\x15\n\romitted_bytes\x18\x01 \x01(\x03\x12\x0c\n\x04text\x18\x02 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!corndogs_client/_proto/logs.proto\x12\x18\x63orndogs_client.v1alpha1\"N\n\x14WriteTaskLogsRequest\x12\x36\n\x06writes\x18\x01 \x03(\x0b\x32&.corndogs_client.v1alpha1.TaskLogWrite\"j\n\x0cTaskLogWrite\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\x0f\n\x07\x61ttempt\x18\x02 \x01(\x03\x12\x0c\n\x04text\x18\x03 \x01(\t\x12\x0c\n\x04page\x18\x04 \x01(\x03\x12\x0e\n\x06offset\x18\x05 \x01(\x03\x12\x0f\n\x07\x64iscard\x18\x06 \x01(\x08\":\n\x15WriteTaskLogsResponse\x12\x0f\n\x07\x64ropped\x18\x01 \x03(\x05\x12\x10\n\x08warnings\x18\x02 \x03(\t\"I\n\x13ReadTaskLogsRequest\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\x0f\n\x07\x61ttempt\x18\x02 \x01(\x03\x12\x13\n\x0b\x66rom_offset\x18\x03 \x01(\x03\"\x9a\x01\n\x14ReadTaskLogsResponse\x12\x0f\n\x07\x61ttempt\x18\x01 \x01(\x03\x12:\n\x08segments\x18\x02 \x03(\x0b\x32(.corndogs_client.v1alpha1.TaskLogSegment\x12\x12\n\nend_offset\x18\x03 \x01(\x03\x12\x10\n\x08\x61ttempts\x18\x04 \x03(\x03\x12\x0f\n\x07\x61\x62sence\x18\x05 \x01(\t\"4\n\x15\x44\x65leteTaskLogsRequest\x12\x0c\n\x04uuid\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\")\n\x16\x44\x65leteTaskLogsResponse\x12\x0f\n\x07\x64\x65leted\x18\x01 \x01(\x03\"5\n\x0eTaskLogSegment\x12\x15\n\romitted_bytes\x18\x01 \x01(\x03\x12\x0c\n\x04text\x18\x02 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -27,11 +27,15 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_TASKLOGWRITE']._serialized_start=143
   _globals['_TASKLOGWRITE']._serialized_end=249
   _globals['_WRITETASKLOGSRESPONSE']._serialized_start=251
-  _globals['_WRITETASKLOGSRESPONSE']._serialized_end=291
-  _globals['_READTASKLOGSREQUEST']._serialized_start=293
-  _globals['_READTASKLOGSREQUEST']._serialized_end=366
-  _globals['_READTASKLOGSRESPONSE']._serialized_start=369
-  _globals['_READTASKLOGSRESPONSE']._serialized_end=506
-  _globals['_TASKLOGSEGMENT']._serialized_start=508
-  _globals['_TASKLOGSEGMENT']._serialized_end=561
+  _globals['_WRITETASKLOGSRESPONSE']._serialized_end=309
+  _globals['_READTASKLOGSREQUEST']._serialized_start=311
+  _globals['_READTASKLOGSREQUEST']._serialized_end=384
+  _globals['_READTASKLOGSRESPONSE']._serialized_start=387
+  _globals['_READTASKLOGSRESPONSE']._serialized_end=541
+  _globals['_DELETETASKLOGSREQUEST']._serialized_start=543
+  _globals['_DELETETASKLOGSREQUEST']._serialized_end=595
+  _globals['_DELETETASKLOGSRESPONSE']._serialized_start=597
+  _globals['_DELETETASKLOGSRESPONSE']._serialized_end=638
+  _globals['_TASKLOGSEGMENT']._serialized_start=640
+  _globals['_TASKLOGSEGMENT']._serialized_end=693
 # @@protoc_insertion_point(module_scope)

@@ -28,10 +28,12 @@ class TaskLogWrite(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., text: _Optional[str] = ..., page: _Optional[int] = ..., offset: _Optional[int] = ..., discard: bool = ...) -> None: ...
 
 class WriteTaskLogsResponse(_message.Message):
-    __slots__ = ("dropped",)
+    __slots__ = ("dropped", "warnings")
     DROPPED_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     dropped: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, dropped: _Optional[_Iterable[int]] = ...) -> None: ...
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, dropped: _Optional[_Iterable[int]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ReadTaskLogsRequest(_message.Message):
     __slots__ = ("uuid", "attempt", "from_offset")
@@ -44,16 +46,32 @@ class ReadTaskLogsRequest(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., attempt: _Optional[int] = ..., from_offset: _Optional[int] = ...) -> None: ...
 
 class ReadTaskLogsResponse(_message.Message):
-    __slots__ = ("attempt", "segments", "end_offset", "attempts")
+    __slots__ = ("attempt", "segments", "end_offset", "attempts", "absence")
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     SEGMENTS_FIELD_NUMBER: _ClassVar[int]
     END_OFFSET_FIELD_NUMBER: _ClassVar[int]
     ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    ABSENCE_FIELD_NUMBER: _ClassVar[int]
     attempt: int
     segments: _containers.RepeatedCompositeFieldContainer[TaskLogSegment]
     end_offset: int
     attempts: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, attempt: _Optional[int] = ..., segments: _Optional[_Iterable[_Union[TaskLogSegment, _Mapping]]] = ..., end_offset: _Optional[int] = ..., attempts: _Optional[_Iterable[int]] = ...) -> None: ...
+    absence: str
+    def __init__(self, attempt: _Optional[int] = ..., segments: _Optional[_Iterable[_Union[TaskLogSegment, _Mapping]]] = ..., end_offset: _Optional[int] = ..., attempts: _Optional[_Iterable[int]] = ..., absence: _Optional[str] = ...) -> None: ...
+
+class DeleteTaskLogsRequest(_message.Message):
+    __slots__ = ("uuid", "queue")
+    UUID_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    uuid: str
+    queue: str
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ...) -> None: ...
+
+class DeleteTaskLogsResponse(_message.Message):
+    __slots__ = ("deleted",)
+    DELETED_FIELD_NUMBER: _ClassVar[int]
+    deleted: int
+    def __init__(self, deleted: _Optional[int] = ...) -> None: ...
 
 class TaskLogSegment(_message.Message):
     __slots__ = ("omitted_bytes", "text")

@@ -4,13 +4,17 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use prost::Message;
+use uuid::Uuid;
 
 use crate::proto::durable::{LogPage, RecordWrite};
+use crate::queue::base::lookup;
 use crate::queue::records;
 use crate::store::history_size::LOG_NAMESPACE_MARK;
 use crate::store::rows::{ExpiringKey, Task};
 use crate::store::{StoreError, View};
+use crate::version;
 
 /// The maximum size of a page's text.
 pub const PAGE_BYTES: usize = 4096;
@@ -26,7 +30,26 @@ pub fn namespace(queue: &str) -> String {
 
 /// A client can reuse a purged task's uuid, but not its `seq`. The newest attempt sorts first.
 fn key(task: &Task, attempt: i64, slot: u64) -> String {
-    format!("{:x}/{:016x}/{slot:x}", task.seq, !attempt)
+    format!("{}{:016x}/{slot:x}", key_prefix(task), !attempt)
+}
+
+/// The start of the keys of a task's pages.
+pub fn key_prefix(task: &Task) -> String {
+    format!("{:x}/", task.seq)
+}
+
+/// The namespaces that can have a task's logs. Those of a moved task can be in any, because it records only its first queue.
+pub fn namespaces_of(view: &dyn View, task: &Task) -> Vec<String> {
+    match task.extras.first_queue {
+        Some(_) => all_namespaces(view),
+        None => vec![namespace(&task.queue)],
+    }
+}
+
+/// The namespaces that have logs.
+pub fn all_namespaces(view: &dyn View) -> Vec<String> {
+    let all = view.ledger().history().logs().namespaces().iter();
+    all.map(|(namespace, _)| namespace.to_string()).collect()
 }
 
 fn slot_of(page: &LogPage) -> u64 {
@@ -42,14 +65,15 @@ pub fn end_of(page: &LogPage) -> u64 {
 
 fn load(view: &dyn View, namespace: &str, key: &str) -> Result<Option<LogPage>, StoreError> {
     let record = records::get(view, &records::row_key(namespace, key))?;
-    let page = record
-        .map(|record| LogPage::decode(record.value))
-        .transpose();
-    page.map_err(|error| StoreError::corrupt("task logs", error.to_string()))
+    record.map(|record| decode(record.value)).transpose()
+}
+
+fn decode(value: Bytes) -> Result<LogPage, StoreError> {
+    LogPage::decode(value).map_err(|error| StoreError::corrupt("task logs", error.to_string()))
 }
 
 /// Divides a text into the pages that are kept of it.
-fn split(whole: &LogPage) -> Vec<LogPage> {
+fn split(whole: &LogPage, uuid: &Bytes) -> Vec<LogPage> {
     let (mut pages, mut start) = (Vec::new(), 0);
     while pages.is_empty() || start < whole.text.len() {
         let end = whole.text.floor_char_boundary(start + PAGE_BYTES);
@@ -57,6 +81,7 @@ fn split(whole: &LogPage) -> Vec<LogPage> {
             number: whole.number + pages.len() as u64,
             offset: whole.offset + start as u64,
             text: whole.text[start..end].to_owned(),
+            uuid: uuid.clone(),
         });
         start = end;
     }
@@ -77,7 +102,11 @@ pub fn writes(
 ) -> Result<Vec<RecordWrite>, StoreError> {
     let (namespace, mut writes) = (namespace(&task.queue), Vec::new());
     let position = |page: &LogPage| (page.number, end_of(page));
-    for page in split(text) {
+    let uuid = match view.has(version::LOG_OWNERS) {
+        true => Bytes::copy_from_slice(task.uuid.as_bytes()),
+        false => Bytes::new(),
+    };
+    for page in split(text, &uuid) {
         let key = key(task, attempt, slot_of(&page));
         if load(view, &namespace, &key)?
             .as_ref()
@@ -94,6 +123,99 @@ pub fn writes(
         }
     }
     Ok(writes)
+}
+
+/// Whether one of two texts begins with the other, as successive versions of a log do.
+pub fn is_continuation(one: &str, other: &str) -> bool {
+    one.starts_with(other) || other.starts_with(one)
+}
+
+/// Appends lines to a text, unless it already ends with them, as it does after a retry.
+pub fn append_lines(text: &mut String, lines: &str) {
+    if !text.ends_with(lines) {
+        text.extend((!text.is_empty() && !text.ends_with('\n')).then_some('\n'));
+        text.push_str(lines);
+    }
+}
+
+/// If `text` claims to be the start of a log that begins differently, returns the log's last page with that text appended.
+///
+/// # Errors
+/// If the view can't be read.
+pub fn append_conflicting(
+    view: &dyn View,
+    (task, attempt): (&Task, i64),
+    text: &str,
+) -> Result<Option<LogPage>, StoreError> {
+    let namespace = namespace(&task.queue);
+    let first = load(view, &namespace, &key(task, attempt, 0))?;
+    if first.is_none_or(|first| is_continuation(&first.text, text)) {
+        return Ok(None);
+    }
+    let mut pages = TaskLogs::find(view, task)?.pages(attempt)?;
+    // The text of a retried write may span several pages.
+    let stored: String = pages.iter().map(|page| &*page.text).collect();
+    let mut last = pages.pop().unwrap_or_default();
+    if !stored.ends_with(text) {
+        append_lines(&mut last.text, text);
+    }
+    Ok(Some(last))
+}
+
+/// A page as a scan finds it.
+pub struct StoredPage {
+    /// Its key in the namespace.
+    pub key: String,
+    /// When it was last written, nanoseconds since 1970.
+    pub written_ns: i64,
+    value: Bytes,
+}
+
+impl StoredPage {
+    /// The part of its key that the pages of its attempt share.
+    pub fn attempt_key(&self) -> &str {
+        self.key.rsplit_once('/').map_or("", |(attempt, _)| attempt)
+    }
+
+    /// Whether its task is known to have been purged.
+    ///
+    /// # Errors
+    /// If the view can't be read.
+    pub fn is_orphan(&self, view: &dyn View) -> Result<bool, StoreError> {
+        let Ok(uuid) = Uuid::from_slice(&decode(self.value.clone())?.uuid) else {
+            return Ok(false);
+        };
+        let task = lookup::find_by_uuid(view, uuid)?;
+        Ok(task.is_none_or(|task| !self.key.starts_with(&key_prefix(&task))))
+    }
+}
+
+/// Up to `limit` pages of a namespace whose keys begin with `prefix` and sort after `after`, in order.
+///
+/// # Errors
+/// If the view can't be read.
+pub fn scan(
+    view: &dyn View,
+    (namespace, prefix): (&str, &str),
+    after: &str,
+    limit: usize,
+) -> Result<Vec<StoredPage>, StoreError> {
+    let (mut pages, mut after) = (Vec::new(), records::row_key(namespace, after.max(prefix)));
+    while pages.len() < limit
+        && let Some((name, row)) = view.next_expiring_row(&after)?
+        && let Some(ExpiringKey::Record(found_in, key, _)) = ExpiringKey::parse(&name)
+        && found_in == namespace
+        && key.starts_with(prefix)
+    {
+        let record = records::decode(&row)?;
+        pages.push(StoredPage {
+            key: key.to_owned(),
+            written_ns: record.revision,
+            value: record.value,
+        });
+        after = name;
+    }
+    Ok(pages)
 }
 
 /// The writes that delete an attempt's log.
@@ -127,18 +249,13 @@ pub struct TaskLogs<'a> {
 }
 
 impl<'a> TaskLogs<'a> {
-    /// Finds a task's logs. Those of a moved task can be in any queue, because it records only its first one.
+    /// Finds a task's logs.
     ///
     /// # Errors
     /// If the view can't be read.
     pub fn find(view: &'a dyn View, task: &'a Task) -> Result<Self, StoreError> {
-        let all = view.ledger().history().logs().namespaces().iter();
-        let candidates = match task.extras.first_queue {
-            Some(_) => all.map(|(namespace, _)| namespace.to_string()).collect(),
-            None => vec![namespace(&task.queue)],
-        };
         let (mut namespaces, mut attempts) = (Vec::new(), BTreeSet::new());
-        for namespace in candidates {
+        for namespace in namespaces_of(view, task) {
             let found = attempts_in(view, task, &namespace)?;
             namespaces.extend((!found.is_empty()).then_some(namespace));
             attempts.extend(found);
@@ -173,7 +290,7 @@ impl<'a> TaskLogs<'a> {
 }
 
 fn attempts_in(view: &dyn View, task: &Task, namespace: &str) -> Result<Vec<i64>, StoreError> {
-    let prefix = format!("{:x}/", task.seq);
+    let prefix = key_prefix(task);
     let (mut attempts, mut after) = (Vec::new(), prefix.clone());
     while attempts.len() < MAX_LISTED_ATTEMPTS
         && let Some((name, _)) = view.next_expiring_row(&records::row_key(namespace, &after))?

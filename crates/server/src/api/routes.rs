@@ -212,6 +212,12 @@ calls! {
             WriteTaskLogsRequest: |_, needs| needs.require(WORK, RoleScope::AnyQueue);
         ReadTaskLogs: run_read(logs::read),
             ReadTaskLogsRequest: |r, needs| needs.require_on_task(READ, &r.uuid, "", 0);
+        DeleteTaskLogs: run_audited(logs::delete),
+            DeleteTaskLogsRequest: |r, needs| match r.queue.is_empty() {
+                true => needs.require_on_task(OPERATE, &r.uuid, "", 0),
+                false => needs.require(OPERATE, RoleScope::Queue(&r.queue)),
+            },
+            audit: |r, _| Some(summarize_request(r));
         GetParts: run_read(parts::get),
             GetPartsRequest: |r, needs| needs.require_on_task(ANY_ROLE, &r.uuid, "", 0);
         ListTasks: run_read(list::list),

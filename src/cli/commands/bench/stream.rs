@@ -239,6 +239,7 @@ impl StreamDriver {
         let held = self.held.iter().map(|(uuid, attempt)| WorkLease {
             uuid: uuid.clone(),
             attempt: *attempt,
+            ..WorkLease::default()
         });
         let hello = WorkHello {
             held: held.collect(),

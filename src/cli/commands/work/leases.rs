@@ -371,7 +371,11 @@ impl Leases {
         let list = |lease: &mut Lease| {
             lease.heartbeat_at = Some(Duration::ZERO);
             let (uuid, attempt) = key(&lease.task);
-            WorkLease { uuid, attempt }
+            WorkLease {
+                uuid,
+                attempt,
+                ..WorkLease::default()
+            }
         };
         self.held.values_mut().map(list).collect()
     }

@@ -385,7 +385,10 @@ impl CorndogsService for FakeServer {
             task.timeout = request.timeout;
             task.attempt = request.attempt;
         }
-        Ok(Response::new(ExtendTaskResponse { task }))
+        Ok(Response::new(ExtendTaskResponse {
+            task,
+            ..Default::default()
+        }))
     }
 
     async fn submit_tasks(

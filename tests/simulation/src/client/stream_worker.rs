@@ -125,6 +125,7 @@ impl StreamWorker {
         let held = self.held.iter().chain(ending).map(|task| WorkLease {
             uuid: task.uuid.clone(),
             attempt: task.attempt,
+            ..WorkLease::default()
         });
         let limited = keyed_limits::QUEUES.map(str::to_owned);
         let queues = (0..QUEUES)

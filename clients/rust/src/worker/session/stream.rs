@@ -154,6 +154,7 @@ impl Session {
         let lease = |&(uuid, attempt): &(Uuid, i64)| WorkLease {
             uuid: uuid.to_string(),
             attempt,
+            ..WorkLease::default()
         };
         let state = self.state();
         let held = state.held.keys().chain(&state.abandoned);

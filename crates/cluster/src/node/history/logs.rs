@@ -1,18 +1,14 @@
-//! Admits task logs, and evicts the oldest. They have a size limit of their own, so they take no space from other records.
+//! Admits task logs. They have a size limit of their own, so they take no space from other records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use metrics::counter;
-
 use crate::clock;
 use crate::node::health::Health;
-use crate::node::step_throttle::StepThrottle;
-use crate::node::{Envelope, Node, NodeError};
-use crate::proto::durable::{self, RecordWrite, WriteRecords, command::Kind};
+use crate::node::{Node, NodeError};
+use crate::proto::durable::WriteRecords;
 use crate::queue::record_limit::shares;
 use crate::queue::records::MAX_TTL_S;
-use crate::store::rows::ExpiringKey;
 
 /// The rate at which a node accepts logs. It allows a burst of one second.
 const MAX_LOG_BYTES_PER_S: u32 = 1 << 20;
@@ -82,40 +78,6 @@ impl Node {
             _ => Ok(()),
         })
     }
-}
-
-/// Deletes pages like a client would. An eviction by `ForgetEarly` would open an incident.
-pub(super) async fn delete(
-    node: &Node,
-    steps: &mut StepThrottle,
-    namespace: &str,
-    rows: Vec<durable::ExpiringKey>,
-) -> Result<(), NodeError> {
-    let keys = rows
-        .iter()
-        .filter_map(|row| match ExpiringKey::parse(&row.key)? {
-            ExpiringKey::Record(_, key, _) => Some(key.to_owned()),
-            _ => None,
-        });
-    let mut writes: Vec<_> = keys
-        .map(|key| RecordWrite {
-            key,
-            ..RecordWrite::default()
-        })
-        .collect();
-    while !writes.is_empty() {
-        let step = |limit| {
-            let writes = writes.drain(..writes.len().min(limit as usize)).collect();
-            Kind::WriteRecords(WriteRecords {
-                namespace: namespace.to_owned(),
-                writes,
-            })
-        };
-        steps.execute(node, Envelope::default(), step).await?;
-    }
-    counter!("corndogs_task_log_evicted_pages_total").increment(rows.len() as u64);
-    tokio::task::yield_now().await;
-    Ok(())
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod archive;
 mod archive_stats;
 mod dead_tasks;
 mod eviction;
+mod log_deletion;
 mod logs;
 mod payloads;
 mod records;
@@ -41,6 +42,7 @@ pub(super) fn start(node: &Node) {
         records::Limited::records(),
     ));
     background::spawn(records::enforce_size(node.clone(), records::Limited::Logs));
+    background::spawn(log_deletion::enforce_lifetimes(node.clone()));
     background::spawn(payloads::replicate_default(node.clone()));
     background::spawn(payloads::enforce_limits(node.clone()));
     background::spawn(dead_tasks::enforce_retention(node.clone()));

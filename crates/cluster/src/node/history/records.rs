@@ -6,7 +6,7 @@ use std::time::Duration;
 use metrics::counter;
 
 use super::eviction::Deleter;
-use super::{logs, may_enforce_size};
+use super::{log_deletion, may_enforce_size};
 use crate::clock;
 use crate::node::step_throttle::{MAX_STEP_TASKS, StepThrottle};
 use crate::node::{Node, NodeError};
@@ -119,7 +119,9 @@ async fn evict(
                 Limited::Records(deleter) => {
                     deleter.delete(node, &mut steps, rows, max_bytes).await?
                 }
-                Limited::Logs => logs::delete(node, &mut steps, &oversized.namespace, rows).await?,
+                Limited::Logs => {
+                    log_deletion::evict(node, &mut steps, &oversized.namespace, rows).await?
+                }
             }
         }
     }

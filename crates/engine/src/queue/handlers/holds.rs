@@ -4,7 +4,8 @@
 //! document, because the task may be archived or claimed again. It ends when the worker reports the handler's end or
 //! stops renewing it, or with a forced cancellation. There is at most one for each attempt that was running.
 //!
-//! A hold also keeps the retry away from that worker for a while. A task without keys has a hold only for this purpose.
+//! A hold also keeps the retry away from that worker for a while, and from all workers after a queue's time limit, at which
+//! the worker has yet to stop the handler. A task without keys has a hold only for this purpose.
 
 use uuid::Uuid;
 
@@ -95,6 +96,7 @@ pub(crate) fn begun_by(view: &impl View, change: &Change) -> Option<Change> {
         },
         worker_id,
         is_keyless,
+        is_overrun: after.extras.exceeded_time_limit_s(before.attempt) > 0,
     };
     // A client may reuse the uuid of a task that was purged during its hold.
     let name = name(before.uuid, before.attempt);

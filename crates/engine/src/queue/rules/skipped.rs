@@ -31,15 +31,15 @@ pub(crate) fn holder_id(session: &str, worker: &str) -> u64 {
 fn awaits_handler(view: &(impl View + ?Sized), claim: &Claim, task: &Task) -> bool {
     let (holds, now_ns) = (view.controls().holds(), view.header().now.steady_ns);
     let runs_in_claimer = |hold: &Hold| {
-        hold.worker_id != 0
-            && hold.worker_id == holder_id(&claim.session, &claim.worker)
+        hold.worker_id != 0 && hold.worker_id == holder_id(&claim.session, &claim.worker)
+    };
+    let delays_retry = |hold: &Hold| {
+        (hold.is_overrun || runs_in_claimer(hold))
             && now_ns.saturating_sub(hold.since_ns) < MAX_WAIT_FOR_STOPPED_NS
     };
     // With a delay, a resumed task would appear to be suspended again.
     holds.has_unique_key(&task.queue, &task.extras.unique_key)
-        || holds
-            .of_task(task.uuid)
-            .any(|(_, hold)| runs_in_claimer(hold))
+        || holds.of_task(task.uuid).any(|(_, hold)| delays_retry(hold))
             && !task.last_attempt_suspended()
 }
 

@@ -1,6 +1,7 @@
 //! Time limit: fails the attempts that have run for longer than their queue allows.
 //!
 //! The attempt ends as if an operator had failed it, so its worker is notified, and a handler that keeps running gets a hold.
+//! The retry waits for that hold, and the worker's own failure then only adds the handler's stack.
 
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use crate::queue::base::step::{Step, for_each_listed};
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{HandlerStage, StepSource, TIME_LIMIT_EXCEEDED, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
+use crate::version;
 
 /// The time limit of a queue in seconds; 0 if it has none.
 pub fn of_queue(view: &(impl View + ?Sized), queue: &str) -> i64 {
@@ -76,6 +78,10 @@ fn fail(view: &impl View, now: Now, before: Arc<Task>, limit_s: i64) -> Change {
     if after.extras.failures > before.extras.failures {
         let limit = durations::compact(limit_s);
         after = with_error(after, &format!("{TIME_LIMIT_EXCEEDED} of {limit}"));
+    }
+    if view.has(version::OVERRUNS) {
+        let overrun = Some(Box::new((before.attempt, limit_s)));
+        after.extras.edit(|extras| extras.overrun = overrun);
     }
     let after = Arc::new(after);
     Change::Fail { before, after }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::now::Now;
-use crate::proto::durable::Fail;
-use crate::queue::base::lookup::{Lookup, find_already_failed, find_unsuspended};
+use crate::proto::durable::{self, Fail, Target};
+use crate::queue::base::lookup::{Lookup, find_already_failed, find_target, find_unsuspended};
 use crate::queue::base::payloads;
 use crate::queue::base::step::{Step, reject};
 use crate::queue::handlers::reports;
@@ -14,7 +14,7 @@ use crate::queue::rules::transition;
 use crate::queue::steps::failures;
 use crate::queue::{Outcome, TaskRow};
 use crate::store::keyed_limits::NS_PER_S;
-use crate::store::rows::{ErrorDetails, Task, TransitionKind};
+use crate::store::rows::{ErrorDetails, TIME_LIMIT_EXCEEDED, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -22,6 +22,9 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
     let before = match find_unsuspended(view, fail.target.as_ref())? {
         Lookup::Live(task) if task.is_in_flight() => task,
         Lookup::Live(_) | Lookup::Nothing => {
+            if let Some(step) = locate_overrun(view, &fail)? {
+                return Ok(step);
+            }
             let before = find_already_failed(view, fail.target.as_ref())?;
             return Ok((Outcome::Task(before), Vec::new()));
         }
@@ -49,11 +52,7 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
     if let Some(details) = fail.error_details
         && view.has(version::FAILURE_CAUSES)
     {
-        let details = Some(Box::new(ErrorDetails {
-            error_type: details.error_type.into(),
-            location: details.location.into(),
-            stack_trace: details.stack_trace.into(),
-        }));
+        let details = Some(to_stored(&details));
         after.extras = after.extras.with(|extras| extras.error_details = details);
     }
     let (mut used, mut changes) = (fail.used, Vec::new());
@@ -79,6 +78,39 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
     // Recorded after the pauses, because ending the attempt charges the same limits.
     changes.push(Change::Fail { before, after });
     Ok((outcome, changes))
+}
+
+fn to_stored(details: &durable::ErrorDetails) -> Box<ErrorDetails> {
+    Box::new(ErrorDetails {
+        error_type: details.error_type.as_str().into(),
+        location: details.location.as_str().into(),
+        stack_trace: details.stack_trace.as_str().into(),
+    })
+}
+
+/// Adds the handler's stack to the error of an attempt that the server has failed at its queue's time limit.
+fn locate_overrun(view: &impl View, fail: &Fail) -> Result<Option<Step>, StoreError> {
+    let (Some(target), Some(details)) = (&fail.target, &fail.error_details) else {
+        return Ok(None);
+    };
+    let any_state = Target {
+        current_state: String::new(),
+        ..target.clone()
+    };
+    let Lookup::Live(before) = find_target(view, Some(&any_state))? else {
+        return Ok(None);
+    };
+    // An operator may have moved or requeued the task since, which replaces the error.
+    let has_its_error = before.extras.last_error.starts_with(TIME_LIMIT_EXCEEDED);
+    if before.extras.exceeded_time_limit_s(target.attempt) == 0 || !has_its_error {
+        return Ok(None);
+    }
+    let after = Arc::new(Task {
+        extras: (before.extras).with(|extras| extras.error_details = Some(to_stored(details))),
+        ..Task::clone(&before)
+    });
+    let outcome = Outcome::Task(Some(TaskRow::Live(after.clone())));
+    Ok(Some((outcome, vec![Change::Amend { before, after }])))
 }
 
 /// The worker's own policy limits such retries, so the task's attempts remain for other failures, such as crashes.

@@ -32,6 +32,8 @@ pub enum LeaseEvent {
         uuid: Uuid,
         /// The attempt that had the lease.
         attempt: i64,
+        /// The queue's time limit in seconds, if that has ended the attempt; otherwise 0.
+        time_limit_s: i64,
     },
 }
 
@@ -107,8 +109,11 @@ impl WatchedSessions {
         }
         // Send errors are ignored, since a closed stream needs no events.
         if let Some((task, (watcher, attempt))) = was {
-            let uuid = task.uuid;
-            let _ = watcher.news.send(LeaseEvent::Ended { uuid, attempt });
+            let _ = watcher.news.send(LeaseEvent::Ended {
+                uuid: task.uuid,
+                attempt,
+                time_limit_s: after.map_or(0, |after| after.extras.exceeded_time_limit_s(attempt)),
+            });
         }
         if let Some((task, (watcher, _))) = is {
             let _ = watcher.news.send(LeaseEvent::Claimed(task.clone()));
@@ -142,6 +147,7 @@ mod tests {
         let ended = |attempt| LeaseEvent::Ended {
             uuid: first.uuid,
             attempt,
+            time_limit_s: 0,
         };
         let expected = [
             LeaseEvent::Claimed(first.clone()),

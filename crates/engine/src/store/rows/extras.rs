@@ -174,6 +174,8 @@ rare_fields! {
     EndedIn ended_in: Name;
     /// When its last backoff ends, nanoseconds since 1970. Any other `not_before_ns` is a due time.
     BackoffEnd backoff_end_ns: i64;
+    /// The last attempt that exceeded its queue's time limit, and that limit in seconds.
+    Overrun overrun: Option<Box<(i64, i64)>>;
 }
 
 impl Extras {
@@ -189,6 +191,14 @@ impl Extras {
     /// Its Celery id. Only Celery has results in records, and workers that read cancellation notices.
     pub fn celery_id(&self) -> Option<&String> {
         self.metadata.get(Self::ID_KEYS[0])
+    }
+
+    /// The queue's time limit in seconds at which the server has ended this attempt; 0 if it has not.
+    pub fn exceeded_time_limit_s(&self, attempt: i64) -> i64 {
+        match self.overrun.as_deref() {
+            Some(&(overrun, limit_s)) if overrun == attempt => limit_s,
+            _ => 0,
+        }
     }
 
     /// The name of the function that runs the task.

@@ -100,6 +100,13 @@ pub fn task_without_payload(row: &TaskRow) -> api::Task {
         requeue_time: extras.requeued_ns,
         is_lease_expired: task.is_lease_expired(),
         stage: copy_name(task.row_stage(matches!(row, TaskRow::Archived(_)))),
+        overrun: extras
+            .overrun
+            .as_deref()
+            .map(|&(attempt, time_limit)| api::Overrun {
+                attempt,
+                time_limit,
+            }),
         costs: task
             .costs()
             .map_or_else(BTreeMap::new, |costs| units_to_proto(&costs.most)),

@@ -8,7 +8,7 @@ use crate::version::{self, Gate};
 /// The space that a claim's response reserves for the list.
 pub const MAX_CAPABILITY_BYTES: u64 = 256;
 
-const GATED: [(&str, Gate); 14] = [
+const GATED: [(&str, Gate); 15] = [
     ("further_tasks", version::FURTHER_TASKS),
     ("steps", version::STEPS),
     ("release", version::RELEASES),
@@ -23,6 +23,7 @@ const GATED: [(&str, Gate); 14] = [
     ("strict_cancel", version::STRICT_CANCEL),
     ("claim_next", version::CLAIM_NEXT),
     ("stages", version::STAGES),
+    ("overruns", version::OVERRUNS),
 ];
 
 /// The facts that determine a worker's capabilities.

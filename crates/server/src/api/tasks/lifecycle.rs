@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status};
 
 use super::capabilities::{Capabilities, queues_of};
 use super::claim_next::ClaimNext;
-use super::{batch, cancel_notices, worker_identity};
+use super::{batch, cancel_notices, overruns, worker_identity};
 use crate::api::convert::limit_warnings::limit_warnings;
 use crate::api::convert::responses::{self, saturating_i64};
 use crate::api::convert::update_warnings::UpdateWarnings;
@@ -214,7 +214,8 @@ async fn extend_lease(
     request: ExtendTaskRequest,
     terms: CommandContext,
 ) -> Result<ExtendTaskResponse, Status> {
-    let only_progress = request.only_progress;
+    let (only_progress, attempt) = (request.only_progress, request.attempt);
+    let (uuid, caller) = (validate::uuid("uuid", &request.uuid), terms.caller.clone());
     let mut extend = translator::translate_extend(request)?;
     let task = if only_progress {
         command_context::bind_target(&mut extend.target, &terms.seen);
@@ -231,7 +232,14 @@ async fn extend_lease(
             .execute_for_task(Kind::Extend(extend), terms)
             .await?
     };
-    Ok(ExtendTaskResponse { task })
+    let exceeded_time_limit = match task {
+        Some(_) => 0,
+        None => overruns::exceeded_time_limit_s(backend, caller.as_deref(), uuid?, attempt)?,
+    };
+    Ok(ExtendTaskResponse {
+        task,
+        exceeded_time_limit,
+    })
 }
 
 pub async fn fail(

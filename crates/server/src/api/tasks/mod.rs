@@ -17,6 +17,7 @@ pub(super) mod lifecycle;
 pub(super) mod list;
 pub(super) mod list_filter;
 pub(super) mod logs;
+mod overruns;
 pub(super) mod rerun;
 mod search_query;
 mod search_term;

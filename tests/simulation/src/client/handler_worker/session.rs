@@ -79,7 +79,11 @@ fn first_message<H: Handlers>(session: &str, handlers: &mut H) -> WorkRequest {
     let hello = WorkHello {
         claim: Some(claim),
         held: held
-            .map(|(uuid, attempt)| WorkLease { uuid, attempt })
+            .map(|(uuid, attempt)| WorkLease {
+                uuid,
+                attempt,
+                ..WorkLease::default()
+            })
             .collect(),
         session: session.to_owned(),
     };

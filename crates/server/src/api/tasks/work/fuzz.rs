@@ -112,7 +112,11 @@ impl StreamModel {
 
     fn end(&mut self, uuid: Uuid) {
         if let Some(attempt) = self.live.remove(&uuid) {
-            self.leases.apply_event(LeaseEvent::Ended { uuid, attempt });
+            self.leases.apply_event(LeaseEvent::Ended {
+                uuid,
+                attempt,
+                time_limit_s: 0,
+            });
         }
     }
 

@@ -69,10 +69,11 @@ impl Leases {
     }
 
     /// Records a lost lease, to be reported to the worker.
-    pub fn mark_lost(&mut self, uuid: Uuid, attempt: i64) {
+    pub fn mark_lost(&mut self, uuid: Uuid, attempt: i64, exceeded_time_limit: i64) {
         self.lost.push(WorkLease {
             uuid: uuid.to_string(),
             attempt,
+            exceeded_time_limit,
         });
     }
 
@@ -138,12 +139,16 @@ impl Leases {
     pub fn apply_event(&mut self, news: LeaseEvent) {
         match news {
             LeaseEvent::Claimed(task) => self.ready.push_back(task),
-            LeaseEvent::Ended { uuid, attempt } => {
+            LeaseEvent::Ended {
+                uuid,
+                attempt,
+                time_limit_s,
+            } => {
                 let is_it = |held: &WorkerLease| held.attempt == attempt;
                 if self.held.get(&uuid).is_some_and(is_it) {
                     let held = self.held.remove(&uuid);
                     if held.is_some_and(|held| held.ends == 0) {
-                        self.mark_lost(uuid, attempt);
+                        self.mark_lost(uuid, attempt, time_limit_s);
                     }
                 } else {
                     // The worker never received the task.
@@ -285,6 +290,7 @@ mod tests {
         LeaseEvent::Ended {
             uuid: task.uuid,
             attempt: task.attempt,
+            time_limit_s: 0,
         }
     }
 

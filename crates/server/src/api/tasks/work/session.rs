@@ -11,6 +11,7 @@ use crate::access::{Caller, RoleScope};
 use crate::api::convert::validate::{self, CheckResult};
 use crate::api::request::authorization::WORK;
 use crate::api::request::backend::Backend;
+use crate::api::tasks::overruns::exceeded_time_limit_s;
 use crate::api::wire::status::to_status;
 use crate::proto::v1alpha1::WorkLease;
 use crate::store::lease_events::LeaseFeed;
@@ -61,7 +62,10 @@ pub async fn resume(
             || leased_task(backend, *uuid, *attempt)?.is_some()
         {
             true => leases.resume(*uuid, *attempt),
-            false => leases.mark_lost(*uuid, *attempt),
+            false => {
+                let limit_s = exceeded_time_limit_s(backend, Some(caller), *uuid, *attempt)?;
+                leases.mark_lost(*uuid, *attempt, limit_s);
+            }
         }
     }
     for task in held {

@@ -1,4 +1,4 @@
-//! The calls of task logs. Logs come second: a write is dropped whenever it could take time or space from tasks.
+//! `WriteTaskLogs`. Logs come second: a write is dropped whenever it could take time or space from tasks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,24 +8,24 @@ use tonic::Status;
 use uuid::Uuid;
 
 use crate::access::{Caller, RoleScope};
-use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::validate::{self, CheckResult};
-use crate::api::request::authorization::{READ, WORK};
+use crate::api::request::authorization::WORK;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::node::NodeError;
 use crate::proto::durable::{LogPage, WriteRecords, command::Kind};
-use crate::proto::v1alpha1::{
-    ReadTaskLogsRequest, ReadTaskLogsResponse, TaskLogSegment, TaskLogWrite, WriteTaskLogsRequest,
-    WriteTaskLogsResponse,
-};
+use crate::proto::v1alpha1::{TaskLogWrite, WriteTaskLogsRequest, WriteTaskLogsResponse};
 use crate::queue::base::lookup;
-use crate::read::task_logs::{self, TaskLogs};
+use crate::read::task_logs;
 use crate::store::{StoreError, View};
 use crate::version;
 
 /// The maximum size of the text in one request.
 const MAX_REQUEST_TEXT_BYTES: usize = 1 << 20;
+
+/// Most logging APIs append, so a worker's author may expect that here.
+const CONFLICT_WARNING: &str = "a write neither extended nor repeated its attempt's log, so it was appended, which can \
+    lose or duplicate lines; send the attempt's whole log in each write";
 
 /// A validated write. Without a text, it deletes the log.
 struct Write {
@@ -39,7 +39,8 @@ pub async fn write(
     request: WriteTaskLogsRequest,
     caller: Arc<Caller>,
 ) -> Result<WriteTaskLogsResponse, Status> {
-    let writes = translate(request)?;
+    let mut writes = translate(request)?;
+    let mut has_conflict = merge_plain_writes(&mut writes);
     let node = &backend.node;
     // A node that lags behind may not know the task's attempt yet.
     let is_supported = node.read(|view| Ok(view.has(version::TASK_LOGS))).await;
@@ -50,9 +51,13 @@ pub async fn write(
     let (mut by_namespace, mut dropped) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
     for (index, write) in (0..).zip(writes) {
         let planned = node.read_local(|view| plan(view, &write, &caller, node.log_retention_s()));
-        let Some(command) = planned.map_err(to_status)? else {
+        let Some((command, is_appended)) = planned.map_err(to_status)? else {
             continue;
         };
+        has_conflict |= is_appended;
+        if command.writes.is_empty() {
+            continue;
+        }
         match node.admit_logs(&command).map_err(to_status)? {
             Ok(()) => by_namespace
                 .entry(command.namespace)
@@ -74,7 +79,33 @@ pub async fn write(
     futures::future::try_join_all(outcomes)
         .await
         .map_err(to_status)?;
-    Ok(WriteTaskLogsResponse { dropped })
+    let warnings = Vec::from_iter(has_conflict.then(|| CONFLICT_WARNING.to_owned()));
+    Ok(WriteTaskLogsResponse { dropped, warnings })
+}
+
+/// Moves the text of all writes that begin one attempt's log into the last of them. Returns whether any had to be appended.
+fn merge_plain_writes(writes: &mut [Write]) -> bool {
+    let (mut latest, mut has_conflict) = (BTreeMap::<_, &mut String>::new(), false);
+    for write in writes {
+        let Some(page) = write.text.as_mut().filter(|page| is_plain(page)) else {
+            continue;
+        };
+        let key = (write.uuid, write.attempt);
+        let mut earlier = latest.remove(&key).map(std::mem::take).unwrap_or_default();
+        if !task_logs::is_continuation(&earlier, &page.text) {
+            task_logs::append_lines(&mut earlier, &page.text);
+            has_conflict = true;
+        }
+        if !page.text.starts_with(&earlier) {
+            page.text = earlier;
+        }
+        latest.insert(key, &mut page.text);
+    }
+    has_conflict
+}
+
+fn is_plain(page: &LogPage) -> bool {
+    (page.number, page.offset) == (0, 0)
 }
 
 fn translate(request: WriteTaskLogsRequest) -> CheckResult<Vec<Write>> {
@@ -105,80 +136,36 @@ fn translate_write(write: TaskLogWrite) -> CheckResult<Write> {
             number: write.page.unsigned_abs(),
             offset: write.offset.unsigned_abs(),
             text: write.text,
+            ..LogPage::default()
         }),
     })
 }
 
-/// The records that a write changes. One task that was purged or moved must not fail the logs of the others in its request.
+/// The records that a write changes, and whether its text conflicts with the stored one.
+/// One task that was purged or moved must not fail the logs of the others in its request.
 fn plan(
     view: &dyn View,
     write: &Write,
     caller: &Caller,
     ttl_s: u32,
-) -> Result<Option<WriteRecords>, StoreError> {
+) -> Result<Option<(WriteRecords, bool)>, StoreError> {
     let task = lookup::find_by_uuid(view, write.uuid)?;
     let Some(task) = task.filter(|task| {
         write.attempt <= task.attempt && caller.has_role(WORK, RoleScope::Queue(&task.queue))
     }) else {
         return Ok(None);
     };
-    let writes = match &write.text {
+    let appended = match write.text.as_ref().filter(|page| is_plain(page)) {
+        Some(page) => task_logs::append_conflicting(view, (&task, write.attempt), &page.text)?,
+        None => None,
+    };
+    let writes = match appended.as_ref().or(write.text.as_ref()) {
         Some(text) => task_logs::writes(view, (&task, write.attempt), text, ttl_s)?,
         None => task_logs::deletions(view, &task, write.attempt)?,
     };
     let namespace = task_logs::namespace(&task.queue);
-    Ok((!writes.is_empty()).then_some(WriteRecords { namespace, writes }))
-}
-
-pub async fn read(
-    backend: &Backend,
-    request: ReadTaskLogsRequest,
-    caller: Arc<Caller>,
-) -> Result<ReadTaskLogsResponse, Status> {
-    let uuid = validate::uuid("uuid", &request.uuid)?;
-    validate::range("attempt", 0..=i64::MAX, request.attempt)?;
-    validate::range("from_offset", 0..=i64::MAX, request.from_offset)?;
-    let read = |view: &dyn View| {
-        let task = lookup::find_by_uuid(view, uuid)?;
-        let Some(task) = task.filter(|task| caller.has_role(READ, RoleScope::Queue(&task.queue)))
-        else {
-            return Ok(ReadTaskLogsResponse::default());
-        };
-        let logs = TaskLogs::find(view, &task)?;
-        let attempt = match request.attempt {
-            0 => logs.attempts.first().copied().unwrap_or(0),
-            attempt => attempt,
-        };
-        let (segments, end) =
-            to_segments(&logs.pages(attempt)?, request.from_offset.unsigned_abs());
-        Ok(ReadTaskLogsResponse {
-            attempt,
-            segments,
-            end_offset: saturating_i64(end),
-            attempts: logs.attempts,
-        })
-    };
-    backend.node.read(read).await.map_err(to_status)
-}
-
-/// Joins the text of adjacent pages from an offset on, and returns the offset of its end.
-fn to_segments(pages: &[LogPage], mut offset: u64) -> (Vec<TaskLogSegment>, u64) {
-    let mut segments: Vec<TaskLogSegment> = Vec::new();
-    for page in pages {
-        if task_logs::end_of(page) <= offset {
-            continue;
-        }
-        let omitted_bytes = saturating_i64(page.offset.saturating_sub(offset));
-        let known = usize::try_from(offset.saturating_sub(page.offset)).unwrap_or(usize::MAX);
-        let text = &page.text[page.text.ceil_char_boundary(known)..];
-        match segments.last_mut() {
-            Some(last) if omitted_bytes == 0 => last.text.push_str(text),
-            _ => segments.push(TaskLogSegment {
-                omitted_bytes,
-                text: text.to_owned(),
-            }),
-        }
-        offset = task_logs::end_of(page);
-    }
-    (segments, offset)
+    Ok(Some((
+        WriteRecords { namespace, writes },
+        appended.is_some(),
+    )))
 }

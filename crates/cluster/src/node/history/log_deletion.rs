@@ -1,0 +1,146 @@
+//! Deletes task logs: at an operator's request, at their size limit, after their retention, and after their task.
+//!
+//! The state machine knows logs only as records, so purging a task costs nothing extra. Instead, the leader keeps scanning
+//! the pages.
+
+use std::time::Duration;
+
+use metrics::counter;
+
+use super::{INTERVAL, as_ns};
+use crate::clock;
+use crate::node::step_throttle::{MAX_STEP_TASKS, StepThrottle};
+use crate::node::{Envelope, Node, NodeError};
+use crate::proto::durable::{self, RecordWrite, WriteRecords, command::Kind};
+use crate::read::task_logs::{self, StoredPage};
+use crate::store::rows::ExpiringKey;
+use crate::store::{StoreError, View};
+
+/// The pages that are read while the state is locked.
+const SCAN_PAGES: usize = 200;
+/// A scan that finds nothing to delete pauses for this multiple of its own time.
+const PAUSE_FACTOR: u32 = 100;
+/// Limits that pause if the thread was descheduled during the scan.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Deletes the pages of a namespace whose keys begin with `prefix`, and returns the number of their attempts.
+    ///
+    /// # Errors
+    /// As [`Node::execute`]. Some pages may have been deleted.
+    pub async fn delete_logs(&self, namespace: &str, prefix: &str) -> Result<u64, NodeError> {
+        let mut steps = StepThrottle::foreground(MAX_STEP_TASKS);
+        let (mut after, mut last_attempt, mut attempts) = (String::new(), String::new(), 0);
+        loop {
+            let scan =
+                |view: &dyn View| task_logs::scan(view, (namespace, prefix), &after, SCAN_PAGES);
+            let pages = self.read_local(scan)?;
+            let Some(last) = pages.last() else {
+                return Ok(attempts);
+            };
+            after.clone_from(&last.key);
+            for page in &pages {
+                if page.attempt_key() != last_attempt {
+                    (last_attempt, attempts) = (page.attempt_key().to_owned(), attempts + 1);
+                }
+            }
+            let keys = pages.into_iter().map(|page| page.key).collect();
+            delete(self, &mut steps, namespace, keys).await?;
+        }
+    }
+}
+
+/// Runs until the node stops.
+pub(super) async fn enforce_lifetimes(node: Node) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if node.is_ready_leader()
+            && let Err(error) = delete_obsolete(&node).await
+        {
+            tracing::warn!(%error, "cannot delete the logs of purged tasks; will retry");
+        }
+    }
+}
+
+async fn delete_obsolete(node: &Node) -> Result<(), NodeError> {
+    let mut steps = StepThrottle::background();
+    for namespace in node.read_local(|view| Ok(task_logs::all_namespaces(view)))? {
+        let mut after = Some(String::new());
+        while let Some(from) = after.filter(|_| node.is_ready_leader()) {
+            let started = clock::monotonic();
+            let retention_ns = as_ns(Duration::from_secs(node.log_retention_s().into()));
+            let oldest_ns = node.clock.now().wall_ns.saturating_sub(retention_ns);
+            let keys;
+            (keys, after) = node.read_local(|view| {
+                let pages = task_logs::scan(view, (&namespace, ""), &from, SCAN_PAGES)?;
+                let last = pages.last().map(|page| page.key.clone());
+                Ok((select_obsolete(view, pages, oldest_ns)?, last))
+            })?;
+            if keys.is_empty() {
+                let pause = (clock::monotonic() - started) * PAUSE_FACTOR;
+                tokio::time::sleep(pause.min(MAX_PAUSE)).await;
+            }
+            delete(node, &mut steps, &namespace, keys).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The keys of the pages that were written before `oldest_ns`, or whose task has been purged.
+fn select_obsolete(
+    view: &dyn View,
+    pages: Vec<StoredPage>,
+    oldest_ns: i64,
+) -> Result<Vec<String>, StoreError> {
+    let mut keys = Vec::new();
+    for page in pages {
+        if page.written_ns < oldest_ns || page.is_orphan(view)? {
+            keys.push(page.key);
+        }
+    }
+    Ok(keys)
+}
+
+/// Deletes pages for the size limit. An eviction by `ForgetEarly` would open an incident.
+pub(super) async fn evict(
+    node: &Node,
+    steps: &mut StepThrottle,
+    namespace: &str,
+    rows: Vec<durable::ExpiringKey>,
+) -> Result<(), NodeError> {
+    let keys = rows
+        .iter()
+        .filter_map(|row| match ExpiringKey::parse(&row.key)? {
+            ExpiringKey::Record(_, key, _) => Some(key.to_owned()),
+            _ => None,
+        });
+    delete(node, steps, namespace, Vec::from_iter(keys)).await?;
+    counter!("corndogs_task_log_evicted_pages_total").increment(rows.len() as u64);
+    Ok(())
+}
+
+/// Deletes pages like a client would.
+async fn delete(
+    node: &Node,
+    steps: &mut StepThrottle,
+    namespace: &str,
+    keys: Vec<String>,
+) -> Result<(), NodeError> {
+    let deletion = |key| RecordWrite {
+        key,
+        ..RecordWrite::default()
+    };
+    let mut writes: Vec<_> = keys.into_iter().map(deletion).collect();
+    while !writes.is_empty() {
+        let step = |limit| {
+            let writes = writes.drain(..writes.len().min(limit as usize)).collect();
+            Kind::WriteRecords(WriteRecords {
+                namespace: namespace.to_owned(),
+                writes,
+            })
+        };
+        steps.execute(node, Envelope::default(), step).await?;
+    }
+    tokio::task::yield_now().await;
+    Ok(())
+}
