@@ -34,8 +34,18 @@ const TASK_GROUPS: Groups = &[
     (
         "Everyday commands",
         &[
-            "submit", "list", "search", "get", "history", "logs", "requeue", "run-now", "rerun",
-            "update", "cancel",
+            "submit",
+            "list",
+            "search",
+            "get",
+            "history",
+            "logs",
+            "requeue",
+            "run-now",
+            "rerun",
+            "update",
+            "cancel",
+            "delete-logs",
         ],
     ),
     (

@@ -271,6 +271,16 @@ def test_timeout_aborts_the_request(push: Push) -> None:
     assert "time limit of 1s" in push.wait_for(uuid, "dead")["task"]["last_error"]
 
 
+def test_queues_time_limit_aborts_the_request_and_is_named(push: Push) -> None:
+    push.listen()
+    until(lambda: push.cli.json("cluster", "status")["cluster_version"] >= 10)
+    push.cli.run("queue", "set", "q", "--time-limit", "1s")
+    push.work()
+    push.submit()
+    push.next().expect_abort()
+    push.wait_for_log("attempt 1 failed: the attempt exceeded its queue's time limit of 1s")
+
+
 def test_shutdown_ignores_a_duplicate_signal_and_a_later_one_releases_tasks(push: Push) -> None:
     push.listen()
     worker = push.work("-j", "3")

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from dashboard_support import call
 from playwright.sync_api import Locator, Page, expect
+from polling import until
 from servers import Server
 from test_dashboard_limits import set_limit
 from test_dashboard_phone import PHONE, assert_fits_a_phone
@@ -156,3 +157,27 @@ def test_caller_without_the_read_role_sees_the_rest(
     page.get_by_role("button", name="Pause refresh").click()
     expect(page.locator(".badge")).to_have_text("completed")
     assert sum(url.endswith("/ReadTaskLogs") for url in requests) == calls
+
+
+def test_log_can_be_expanded_and_downloaded(server: Server, lease: Lease, open_page: OpenPage) -> None:
+    write(server, lease, LINES + "\x1b[31m")
+    page = open_page(server, f"task/{lease['uuid']}")
+    page.get_by_role("button", name="Expand").click()
+    expect(page.get_by_role("button", name="Collapse")).to_be_visible()
+    assert log_of(page).evaluate("box => box.scrollHeight - box.clientHeight") < 2
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Download").click()
+    assert download.value.suggested_filename == f"{lease['uuid']}-attempt-1.log"
+    assert Path(download.value.path()).read_text() == LINES + r"\x1b[31m"
+
+
+@pytest.mark.parametrize("owner", ["task", "queue"])
+def test_operator_deletes_logs(server: Server, lease: Lease, open_page: OpenPage, owner: str) -> None:
+    write(server, lease, LINES)
+    page = open_page(server, f"task/{lease['uuid']}" if owner == "task" else "queue/mail")
+    page.get_by_role("button", name="Delete logs").click()
+    page.get_by_role("dialog").get_by_role("button", name="Delete logs").click()
+    until(lambda: "segments" not in call(server, "ReadTaskLogs", {"uuid": lease["uuid"]}))
+    expect(log_of(page)).to_have_count(0)
+    page.goto(f"http://127.0.0.1:{server.http_port}/#/audit")
+    expect(page.get_by_role("main")).to_contain_text(f"the logs of the {owner}")

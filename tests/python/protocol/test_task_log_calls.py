@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from polling import until
-from servers import PATIENCE, Server, metric
+from servers import BINARY, PATIENCE, Server, metric
 
 PAGE = 4096
 LOG_BYTES = 'corndogs_history_bytes{kind="logs"}'
@@ -140,6 +140,9 @@ def test_callers_reach_only_the_logs_of_their_queues(start, tmp_path):
     worker.write(uuid, "secret")
     other.write(uuid, "secret, forged")
     other.write(uuid, discard=True)
+    for caller in worker, reader, other:
+        for target in {"uuid": uuid}, {"queue": "a"}:
+            assert caller.error("DeleteTaskLogs", **target)["code"] == "permission_denied"
     assert reader.read(uuid) == ["secret"]
     denied = [worker.error("ReadTaskLogs", uuid=uuid), other.error("ReadTaskLogs", uuid=uuid), reader.error("WriteTaskLogs")]
     assert {error["code"] for error in denied} == {"permission_denied"}
@@ -211,6 +214,96 @@ def test_logs_expire(start, clock):
     clock.advance(3601)
     until(lambda: metric(api.server.http_port, LOG_BYTES) == 0)
     assert api.read(uuid) == []
+    api.call("CompleteTask", uuid=uuid)
+    clock.advance(3601)
+    assert api.call("ReadTaskLogs", uuid=uuid)["absence"] == "logs are deleted after 1h (--task-log-retention)"
+
+
+def test_shorter_retention_applies_to_existing_logs(start, clock):
+    api = Api(start(clock=clock))
+    old, new = api.running(), api.running()
+    api.write(old, "old")
+    clock.advance(3000)
+    api.write(new, "new")
+    api.server.stop()
+    clock.advance(1000)
+    api = Api(start("--task-log-retention", "1h", home=api.server.home, clock=clock))
+    until(lambda: api.read(old) == [])
+    assert api.read(new) == ["new"]
+
+
+def backup(api, path):
+    subprocess.run([BINARY, "backup", "--out", path, "--address", f"127.0.0.1:{api.server.port}"], check=True)
+    return path.read_bytes()
+
+
+def test_backup_has_no_log_of_a_purged_task_or_deleted_by_an_operator(start, clock, tmp_path):
+    api = Api(start("--archive-retention", "1h", clock=clock))
+    until(lambda: "stages" in api.call("ListTasks").get("capabilities", []))
+    uuids = {name: api.running(name) for name in ("purged", "task", "queue", "kept")}
+    secrets = {name: random.Random(name).randbytes(16).hex() for name in uuids}
+    for name, uuid in uuids.items():
+        api.write(uuid, secrets[name] * 300)
+    before = backup(api, tmp_path / "before")
+    assert all(secret.encode() in before for secret in secrets.values())
+
+    assert api.call("DeleteTaskLogs", uuid=uuids["task"]) == api.call("DeleteTaskLogs", queue="queue") == {"deleted": "1"}
+    stored = metric(api.server.http_port, LOG_BYTES)
+    api.call("CancelTask", uuid=uuids["purged"])
+    clock.advance(2 * 3600)
+    until(lambda: "task" not in api.call("GetTask", uuid=uuids["purged"]))
+    until(lambda: metric(api.server.http_port, LOG_BYTES) < 0.6 * stored)
+    after = backup(api, tmp_path / "after")
+    assert [name for name, secret in secrets.items() if secret.encode() in after] == ["kept"]
+
+
+def test_deletion_covers_all_attempts_and_queues_of_a_task_and_no_other(api):
+    uuid, others = api.running(), [api.running() for _ in range(20)]
+    for other in others:
+        api.write(other, "other")
+    api.write(uuid, "first")
+    api.call("FailTask", uuid=uuid, attempt=1)
+    api.call("UpdateTasks", target={"filter": {"uuids": [uuid]}}, newQueue="moved")
+    api.write(api.claim("moved"), "second", attempt=2)
+    assert api.call("DeleteTaskLogs", uuid=uuid) == {"deleted": "2"}
+    assert "attempts" not in api.call("ReadTaskLogs", uuid=uuid)
+    assert api.call("DeleteTaskLogs", queue="order") == {}
+    assert api.call("DeleteTaskLogs", queue="orders") == {"deleted": "20"}
+    assert api.error("DeleteTaskLogs")["code"] == api.error("DeleteTaskLogs", uuid=uuid, queue="moved")["code"] == "invalid_argument"
+    assert api.error("DeleteTaskLogs", uuid=uuid[:-12] + "0" * 12)["code"] == "not_found"
+
+
+@pytest.mark.parametrize("calls", ["one", "several"])
+def test_lines_that_are_sent_one_at_a_time_are_kept_with_a_warning(api, calls):
+    uuid = api.running()
+    lines = ["connecting to the bank", "ok\n", "x" * 5000 + "\n", "ERROR: declined\n"]
+    # Each write is retried once.
+    writes = [{"uuid": uuid, "attempt": 1, "text": line} for line in lines for _ in range(2)]
+    responses = [api.call("WriteTaskLogs", writes=some) for some in ([writes] if calls == "one" else [[one] for one in writes])]
+    assert "send the attempt's whole log" in responses[-1]["warnings"][0]
+    assert api.read(uuid) == ["connecting to the bank\n" + "".join(lines[1:])]
+
+
+def test_whole_logs_cause_no_warning_in_any_order(api):
+    uuid, text = api.running(), "".join(f"line {number}\n" for number in range(2000))
+    for size in 10, 9000, 5, 4096, len(text), 0:
+        assert api.call("WriteTaskLogs", writes=[{"uuid": uuid, "attempt": 1, "text": text[:size]}]) == {}
+    assert api.read(uuid) == [text]
+
+
+def test_missing_log_has_a_reason_that_fits_the_task(api):
+    def absence(uuid, **fields):
+        return api.call("ReadTaskLogs", uuid=uuid, **fields).get("absence", "")
+
+    silent, talkative = api.running(), api.running()
+    assert "CORNDOGS_TASK_LOGS" in absence(silent)
+    api.write(talkative, "text")
+    assert absence(talkative) == ""
+    assert absence(talkative, attempt=2) == "the attempt has not started"
+    assert absence(silent).startswith("the attempt has logged nothing yet") and "CORNDOGS_TASK_LOGS" not in absence(silent)
+    api.call("CompleteTask", uuid=silent, attempt=1)
+    assert "succeeded with --logs failed" in absence(silent)
+    assert absence(api.call("SubmitTask")["task"]["uuid"]) == "no worker has claimed the task"
 
 
 @pytest.mark.parametrize("ending", ["failure", "time limit"])

@@ -104,7 +104,7 @@ options! {
     "idempotency-window", "DURATION", "10m", "Retention period of idempotency keys. Unless this option is set, the oldest keys are deleted early when keys occupy a twentieth of the volume", |d, t| parse_nonzero_duration(t).map(|v| d.config.idempotency_window = v);
     "result-retention", "DURATION", "1d", "Retention period of the results of tasks submitted with keep_result", |d, t| parse_nonzero_duration(t).map(|v| d.config.result_retention = v);
     "max-results", "BYTES|auto|off", "auto", "Size limit of all stored results, and separately of all records; the oldest results, and the oldest records of the largest namespace, are deleted first. auto: a sixteenth of the smallest node's volume, at most 1GiB", |d, t| parse_size_limit(t).map(|v| d.config.max_results = v);
-    "task-log-retention", "DURATION", "7d", "Retention period of task logs, up to 365 days", |d, t| parse_nonzero_duration(t).map(|v| d.config.log_retention = v);
+    "task-log-retention", "DURATION", "7d", "Retention period of task logs, up to 365 days. A shorter one also applies to existing logs", |d, t| parse_nonzero_duration(t).map(|v| d.config.log_retention = v);
     "max-logs", "BYTES|auto|off", "auto", "Size limit of all task logs; the oldest logs of the queue with the most are deleted first. auto: 256MiB, or 1/32 of the smallest node's volume if that is less", |d, t| parse_size_limit(t).map(|v| d.config.max_logs = v);
     "io-threads", "N|auto", "auto", "Number of threads that serve connections. 0: a single thread does all the work; auto: the number of cores minus two", |d, t| parse_thread_count(t).map(|v| d.config.io_threads = v);
     "max-payload", "BYTES", "1MiB", "Maximum size of a task's payload", |d, t| parse_size(t).map(|v| d.config.max_payload = v);

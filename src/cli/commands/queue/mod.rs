@@ -29,6 +29,7 @@ verbs! {
         Resume(pause::ResumeQueue),
         Purge(Box<purge::PurgeQueue>),
         Delete(Box<purge::DeleteQueue>),
+        DeleteLogs(super::task::log_deletion::DeleteQueueLogs),
         Names(counts::GetQueues),
         Counts(counts::CountTasks),
     }

@@ -45,8 +45,8 @@ pub struct PurgeQueue {
 
 /// Cancel all tasks in a queue, and remove its settings
 ///
-/// This also removes the queue's pause, rate limit and retention. Its finished tasks and statistics remain until they
-/// expire, and the next submit creates the queue again. If a filter is given or tasks are still running, the command
+/// This also removes the queue's pause, rate limit and retention. Its finished tasks, their logs and its statistics remain
+/// until they expire (see `queue delete-logs`), and the next submit creates the queue again. If a filter is given or tasks are still running, the command
 /// only purges. It asks for confirmation; without a terminal, --yes is required.
 #[derive(Debug, Args)]
 pub struct DeleteQueue {

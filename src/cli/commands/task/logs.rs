@@ -113,15 +113,18 @@ impl GetTaskLogs {
             }
             Err(reason) => Some(reason),
         };
-        if let Some(attempt) = self.attempt {
-            return Err(CommandError::Failed(format!(
-                "attempt {attempt} has no log"
-            )));
-        }
-        let note = match reason {
-            Some(reason) => format!("this is the task's history, because {reason}"),
-            None => "the server stores no logs for this task, so this is its history; to store logs, start its \
-                     workers with CORNDOGS_TASK_LOGS=failed or all".to_owned(),
+        let note = match (reason, self.attempt) {
+            (Some(reason), _) => format!("this is the task's history, because {reason}"),
+            (None, Some(attempt)) => {
+                let why = reader.explain_absence().await?;
+                return Err(CommandError::Failed(format!(
+                    "attempt {attempt} has no log: {why}"
+                )));
+            }
+            (None, None) => {
+                let why = reader.explain_absence().await?;
+                format!("the server stores no logs for this task, so this is its history: {why}")
+            }
         };
         Ok(self
             .client
@@ -158,6 +161,15 @@ impl Reader<'_> {
             }
             _ => "the server stores no logs until it is upgraded".to_owned(),
         }))
+    }
+
+    async fn explain_absence(&self) -> Result<String, CommandError> {
+        let response = self.read(self.attempt.unwrap_or(0), i64::MAX).await?;
+        Ok(match response.unwrap_or_default().absence.as_str() {
+            // Servers before 0.7.0 give no reason.
+            "" => "workers store logs only with CORNDOGS_TASK_LOGS=failed or all".to_owned(),
+            absence => escape_control(absence),
+        })
     }
 
     /// Reads the text that has not been shown yet, oldest attempt first.

@@ -7,6 +7,7 @@ pub mod bulk_operation;
 pub mod celery;
 pub mod claimed_task;
 pub mod list_and_history;
+pub mod log_deletion;
 mod logs;
 mod lookup;
 mod messages;
@@ -40,6 +41,7 @@ verbs! {
         Cancel(claimed_task::CancelTask),
         History(list_and_history::GetTaskHistory),
         Logs(logs::GetTaskLogs),
+        DeleteLogs(log_deletion::DeleteTaskLogs),
         Parts(parts::GetParts),
         Steps(steps::ListSteps),
         Value(messages::GetValue),

@@ -200,6 +200,7 @@ scripts!(
     steps_values,
     submit_tasks,
     time_limit,
+    time_limit_overruns,
     timeout,
     timeout_extremes,
     two_clocks,
@@ -499,7 +500,10 @@ impl Script {
                 retry_after_s: read_number(args, "retry_after")?,
                 message: args.take_key("message").unwrap_or_default().into(),
                 operator: args.take_key("operator").unwrap_or_default().into(),
-                error_details: None,
+                error_details: args.take_key("stack").map(|stack| durable::ErrorDetails {
+                    stack_trace: stack.into(),
+                    ..Default::default()
+                }),
                 failed_step: args.take_key("step").unwrap_or_default().into(),
                 not_tried: args.take_key("tried") == Some("no"),
                 used: take_pairs(args, "used")?,

@@ -108,6 +108,9 @@ pub fn print_task(task: &Task) -> Result<String> {
     if let Some(backoff) = &extras.backoff {
         write!(out, " backoff={}", print_backoff(backoff))?;
     }
+    if let Some(details) = &extras.error_details {
+        write!(out, " stack={:?}", details.stack_trace)?;
+    }
     if !extras.last_error.is_empty() {
         write!(out, " error={:?}", extras.last_error)?;
     }

@@ -61,37 +61,33 @@ fn explain_absence(node: &Node, view: &dyn View, task: &Task, attempt: i64) -> S
     let retention_s = i64::from(node.log_retention_s());
     let oldest_ns = node.clock().now().wall_ns - retention_s * NS_PER_S;
     let attempt = if attempt == 0 { task.attempt } else { attempt };
-    let is_running = task.is_in_flight() && attempt == task.attempt;
-    let history = task.history.newest_first();
-    let ends = history.filter(|one| one.attempt == attempt && one.kind != TransitionKind::Claimed);
-    let end = ends
-        .filter(|one| one.kind != TransitionKind::Updated)
-        .last();
-    let captures = view
-        .ledger()
-        .history()
-        .logs()
-        .namespace_bytes(&task_logs::namespace(&task.queue))
-        > 0;
-    let reason = match end {
+    let ends = task.history.newest_first().filter(|one| {
+        one.attempt == attempt
+            && !matches!(one.kind, TransitionKind::Claimed | TransitionKind::Updated)
+    });
+    let reason = match ends.last() {
         _ if attempt == 0 => return "no worker has claimed the task".to_owned(),
         _ if attempt > task.attempt => return "the attempt has not started".to_owned(),
+        _ if attempt == task.attempt && task.is_in_flight() => "has logged nothing yet",
         Some(end) if end.at_ns < oldest_ns => {
             let retention = durations::compact(retention_s);
             return format!("logs are deleted after {retention} (--task-log-retention)");
         }
-        _ if is_running => "the attempt has logged nothing yet",
-        Some(end) if end.kind == TransitionKind::Completed => {
-            "the attempt succeeded and its worker keeps only the logs of failures, or it logged nothing, or its log was deleted"
+        Some(end) if matches!(end.kind, TransitionKind::Failed | TransitionKind::TimedOut) => {
+            "logged nothing, or lost its log to an operator or to --max-logs"
         }
-        _ => "the attempt logged nothing, or its log was deleted by an operator or for --max-logs",
+        _ => {
+            "succeeded with --logs failed, logged nothing, or lost its log to an operator or to --max-logs"
+        }
     };
-    match captures {
-        true => format!(
-            "other tasks of this queue have logs, so {reason}, or it ran in a batch or in a worker without capture"
+    let sizes = view.ledger().history().logs();
+    match sizes.namespace_bytes(&task_logs::namespace(&task.queue)) {
+        0 => format!(
+            "no task of this queue has a log. Workers store logs only with --logs failed or CORNDOGS_TASK_LOGS=failed (or all), \
+             or if they call WriteTaskLogs. If yours do, the attempt ran in a batch, or {reason}"
         ),
-        false => format!(
-            "no task of this queue has a log; workers store logs only with CORNDOGS_TASK_LOGS=failed or all, or by calling WriteTaskLogs; if yours do, {reason}, or it ran in a batch"
+        _ => format!(
+            "the attempt {reason}. Otherwise, it ran in a batch, or in a worker that stores no logs"
         ),
     }
 }

@@ -389,7 +389,7 @@ mod tests {
     #[test]
     fn what_doesnt_fit_comes_with_the_next_response() {
         let mut leases = Leases::default();
-        (0..30_000).for_each(|number| leases.mark_lost(Uuid::from_u128(number), 1));
+        (0..30_000).for_each(|number| leases.mark_lost(Uuid::from_u128(number), 1, 0));
         let answer = WorkAnswer {
             message: "m".repeat(300),
             ..WorkAnswer::default()

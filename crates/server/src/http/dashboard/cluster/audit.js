@@ -80,6 +80,7 @@ function describeOperation(name, subject, changed) {
   }
   if (name === "RerunTask" && subject) return [verb, "the task ", ["task", subject.split(",")[0]], subject.replace(/^[^,]*/, "")];
   if (!request) return ["call", `“${words(name)}” ${subject}`.trim()];
+  if (name === "DeleteTaskLogs") return [verb, "the logs of ", ...(request.uuid ? ["the task ", ["task", request.uuid]] : ["the queue ", ["queue", request.queue]])];
   if (thing === "limit") return describeLimitChange(name, request);
   const partial = ["pause_function", "pause_state"].find(field => request[field]);
   if (partial) return describePartialPause(request, partial);

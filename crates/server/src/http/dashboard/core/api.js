@@ -66,18 +66,21 @@ const frameContents = () => {
   });
 };
 
+export function saveFile(blob, name) {
+  const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(blob), download: name });
+  link.click();
+  URL.revokeObjectURL(link.href);
+}
+
 /** Downloads a backup, and records it in the cluster. */
 export async function downloadBackup() {
   const began = performance.now();
   // The request is one frame without fields.
   const response = await post("Backup", "application/connect+proto", new Uint8Array(5));
   const file = await new Response(response.body.pipeThrough(frameContents())).blob();
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(file);
-  link.download = `corndogs-${new Date().toISOString().replace(/[-:]|\..*(?=Z)/g, "")}.backup`;
-  link.click();
-  URL.revokeObjectURL(link.href);
-  await call("NoteBackup", { ageMs: Math.ceil(performance.now() - began), bytes: file.size, place: `${link.download}, downloaded in a browser` });
+  const name = `corndogs-${new Date().toISOString().replace(/[-:]|\..*(?=Z)/g, "")}.backup`;
+  saveFile(file, name);
+  await call("NoteBackup", { ageMs: Math.ceil(performance.now() - began), bytes: file.size, place: `${name}, downloaded in a browser` });
 }
 
 /** For each displayed response, when it arrived and why its refresh failed; and whether refreshing is paused. */

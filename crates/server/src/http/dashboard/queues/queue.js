@@ -11,6 +11,7 @@ import { Pause, confirmResume, pausedUntil } from "../limits/throttling.js";
 import { QueueIncidents } from "../overview/incidents.js";
 import { Storage, totalBytes } from "../overview/storage.js";
 import { SubmitTask } from "../tasks/forms.js";
+import { DeleteLogs } from "../tasks/log.js";
 import { statusTotals } from "../tasks/status.js";
 import { PausedFunctions } from "./function-pauses.js";
 import { PausedStages } from "./stage-pauses.js";
@@ -81,7 +82,7 @@ export function Queue({ name, may }) {
     <${PausedStages} queue=${name} pauses=${settings.pausedStates} may=${may} done=${about.again} />
     <${QueueIncidents} queue=${name} isLate=${Boolean(summary.data?.late)} may=${may} />${summary.data && html`<${QueueTotals} summary=${summary.data} />`}
     <div class="row"><${Pause} isPaused=${settings.paused} isEndless=${true} set=${pause} ask=${confirmResume(name, () => stats.waiting)} done=${about.again} disabled=${isReadOnly} />
-      <${SubmitTask} queue=${name} may=${may} /><a href=${link("tasks", "", { queue: name })}>Tasks</a><a href=${link("dead", "", { queue: name })}>Dead tasks</a><a href=${link("workers", "", { queue: name })}>Workers</a></div>
+      <${SubmitTask} queue=${name} may=${may} /><${DeleteLogs} target=${{ queue: name }} disabled=${isReadOnly} /><a href=${link("tasks", "", { queue: name })}>Tasks</a><a href=${link("dead", "", { queue: name })}>Dead tasks</a><a href=${link("workers", "", { queue: name })}>Workers</a></div>
     ${about.data && html`<${SettingsForm} queue=${name} about=${about.data} done=${about.again} disabled=${isReadOnly} />`}
     ${summary.data?.hasCustomStates && html`<${Pipeline} queue=${name} />`}
     ${!isUnknown && html`<div class="card"><${History} queue=${name} /></div>`}

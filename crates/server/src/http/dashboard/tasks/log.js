@@ -1,11 +1,15 @@
 // The log of each attempt of a task, with a live tail.
 import { useContext, useEffect, useLayoutEffect, useRef, useState } from "../vendor/preact-htm.js";
-import { ApiError, PageContext, call, usePolled } from "../core/api.js";
+import { ApiError, PageContext, call, saveFile, usePolled } from "../core/api.js";
+import { ActionButton } from "../core/components.js";
 import { number, sentence, size } from "../core/format.js";
 import { html } from "../core/html.js";
 
 /** @typedef {{ omittedBytes?: string, text?: string }} Segment */
-/** @typedef {{ attempt?: string, attempts?: string[], segments?: Segment[], endOffset?: string, isDenied?: boolean }} Log */
+/**
+ * @typedef {{ attempt?: string, attempts?: string[], segments?: Segment[], endOffset?: string, absence?: string,
+ *   isDenied?: boolean }} Log
+ */
 
 /** Scroll positions can be fractional. */
 const END_TOLERANCE_PX = 4;
@@ -55,7 +59,10 @@ function useTail(newest, query) {
   const box = useRef(/** @type {HTMLElement | null} */ (null));
   const shown = useRef({ log: newest, query });
   const [, setResumes] = useState(0);
-  if (query !== shown.current.query || !box.current || !isBeingRead(box.current)) shown.current = { log: newest, query };
+  const isDeleted = newest && !newest.segments;
+  if (query !== shown.current.query || isDeleted || !box.current || !isBeingRead(box.current)) {
+    shown.current = { log: newest, query };
+  }
   const scrollToEnd = () => box.current?.scrollTo(0, box.current.scrollHeight);
   useLayoutEffect(scrollToEnd, [shown.current]);
   // A page that returns from the browser's history has lost the box's scroll position.
@@ -71,7 +78,7 @@ function useTail(newest, query) {
   };
   const { log } = shown.current;
   const hasNews = newest?.segments && (newest.attempt !== log?.attempt || newest.endOffset !== log?.endOffset);
-  return { box, log, resume: hasNews && resume };
+  return { box, log, hasNews, resume };
 }
 
 /** @param {Segment} segment */
@@ -79,19 +86,38 @@ const renderSegment = ({ omittedBytes, text = "" }) =>
   html`${number(omittedBytes) > 0 && html`<span class="gap">${size(omittedBytes)} omitted</span>`}
     ${escapeTerminalControls(text)}`;
 
-/** @param {{ uuid: string, outcomes: Map<number, string>, mayRead: boolean }} props */
-export function TaskLog({ uuid, outcomes, mayRead }) {
+/**
+ * The file is escaped like the page, because it may be printed in a terminal.
+ * @param {string} uuid
+ * @param {Log} log
+ */
+function download(uuid, { attempt, segments = [] }) {
+  const parts = segments.map(({ omittedBytes, text = "" }) => {
+    const gap = number(omittedBytes) > 0 ? `\n[${omittedBytes} bytes omitted]\n` : "";
+    return gap + escapeTerminalControls(text);
+  });
+  saveFile(new Blob(parts, { type: "text/plain" }), `${uuid}-attempt-${attempt}.log`);
+}
+
+/** @param {{ target: { uuid: string } | { queue: string }, disabled: boolean, done?: () => void }} props */
+export function DeleteLogs({ target, disabled, done }) {
+  const whose = "queue" in target ? `all attempts that ran in the queue ${target.queue}` : "all attempts of this task";
+  const ask = async () => `Permanently delete the logs of ${whose}?`;
+  const run = () => call("DeleteTaskLogs", target);
+  return html`<${ActionButton} kind="danger" ...${{ ask, run, disabled, done }}>Delete logs</${ActionButton}>`;
+}
+
+/** @param {{ uuid: string, outcomes: Map<number, string>, mayRead: boolean, mayDelete: boolean }} props */
+export function TaskLog({ uuid, outcomes, mayRead, mayDelete }) {
   const [chosen, setChosen] = useState(0);
-  const { data, error, of } = useLog(uuid, chosen, mayRead);
-  const { box, log, resume } = useTail(data, of);
+  const [isExpanded, setExpanded] = useState(false);
+  const { data, error, of, again } = useLog(uuid, chosen, mayRead);
+  const { box, log, hasNews, resume } = useTail(data, of);
   if (error) return html`<p class="warning" role="status">The log could not be loaded. ${sentence(error.message)}</p>`;
   if (!log) return null;
   if (log.isDenied) return html`<p class="soft">To see this task's log, you need the role <code>read</code> for its queue.</p>`;
-  if (!log.attempt) {
-    return html`<p class="soft">No log is stored. To capture logs, start workers with <code>--logs failed</code> or${" "}
-      <code>CORNDOGS_TASK_LOGS=failed</code>. Use <code>all</code> to keep those of successful attempts too.${" "}
-      Workers without a client library call <code>WriteTaskLogs</code>.</p>`;
-  }
+  const absence = `No log is stored. ${log.absence ? sentence(log.absence) : ""}`;
+  if (!log.attempt) return html`<p class="soft">${absence}</p>`;
   const attempts = [...new Set([...(data?.attempts ?? []), log.attempt].map(Number))].sort((a, b) => b - a);
   const options = attempts.map(one => {
     const outcome = outcomes.has(one) ? `: ${outcomes.get(one)}` : "";
@@ -99,12 +125,21 @@ export function TaskLog({ uuid, outcomes, mayRead }) {
   });
   /** @param {{ target: HTMLSelectElement }} event */
   const choose = event => setChosen(Number(event.target.value));
-  return html`<div class="log">
+  const showDeletion = () => {
+    setChosen(0);
+    again();
+  };
+  return html`<div class=${isExpanded ? "log expanded" : "log"}>
     <h3>Log</h3>
     <select aria-label="Log of attempt" value=${chosen || log.attempt} onChange=${choose}>${options}</select>
+    <div class="row">
+      <button type="button" onClick=${() => setExpanded(!isExpanded)}>${isExpanded ? "Collapse" : "Expand"}</button>
+      <button type="button" disabled=${!log.segments} onClick=${() => download(uuid, log)}>Download</button>
+      <${DeleteLogs} target=${{ uuid }} disabled=${!mayDelete} done=${showDeletion} />
+    </div>
     <pre ref=${box} tabindex="0" role="region" aria-label="Log">
-      ${log.segments?.map(renderSegment) ?? html`<span class="soft">This attempt's log is no longer stored.</span>`}
+      ${log.segments?.map(renderSegment) ?? html`<span class="soft">${absence}</span>`}
     </pre>
-    ${resume && html`<button type="button" class="primary" onClick=${resume}>Show new output</button>`}
+    ${hasNews && html`<button type="button" class="primary" onClick=${resume}>Show new output</button>`}
   </div>`;
 }

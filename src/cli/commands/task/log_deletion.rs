@@ -1,0 +1,88 @@
+//! `corndogs task delete-logs` and `queue delete-logs`.
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use corndogs_console::CommandError;
+use corndogs_console::escape::escape_name;
+
+use super::lookup::TaskLookup;
+use crate::cli::connection::client::{MutationFlags, TaskService};
+use crate::cli::connection::unknown_queue::unknown_queue_message;
+use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
+use crate::cli::output::command_result::CommandOutput;
+use crate::proto::v1alpha1::DeleteTaskLogsRequest;
+
+/// Delete the logs of all attempts of a task
+///
+/// The task, its errors and its history remain. An attempt that is still running continues to log.
+#[derive(Debug, Args)]
+pub struct DeleteTaskLogs {
+    #[command(flatten)]
+    task: TaskLookup,
+    #[command(flatten)]
+    client: MutationFlags,
+}
+
+impl DeleteTaskLogs {
+    pub async fn run(self) -> Result<CommandOutput, CommandError> {
+        let request = DeleteTaskLogsRequest {
+            uuid: self.task.find_exactly(&self.client.client).await?,
+            ..DeleteTaskLogsRequest::default()
+        };
+        delete(&self.client, request, None).await
+    }
+}
+
+/// Delete the logs of all attempts that ran in a queue
+///
+/// The tasks, their errors and their histories remain. Attempts that are still running continue to log. The command asks for
+/// confirmation; without a terminal, --yes is required.
+#[derive(Debug, Args)]
+pub struct DeleteQueueLogs {
+    /// The queue's name.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    queue: String,
+    #[command(flatten)]
+    confirmation: ConfirmationFlag,
+    #[command(flatten)]
+    client: MutationFlags,
+}
+
+impl DeleteQueueLogs {
+    pub async fn run(self) -> Result<CommandOutput, CommandError> {
+        let logs = format!("all task logs of the queue {}", escape_name(&self.queue));
+        if self.confirmation.should_ask() {
+            confirm(&format!("Delete {logs}?"))?;
+        } else if !self.confirmation.yes {
+            return Err(CommandError::Usage(format!(
+                "this would delete {logs}; nothing was done\nhint: confirm with --yes"
+            )));
+        }
+        // A queue whose tasks have all been moved is unknown, but can still have logs.
+        let unknown = unknown_queue_message(&self.client.client, &self.queue).await;
+        let request = DeleteTaskLogsRequest {
+            queue: self.queue,
+            ..DeleteTaskLogsRequest::default()
+        };
+        delete(&self.client, request, unknown).await
+    }
+}
+
+/// Fails with `if_none` if there was no log.
+async fn delete(
+    flags: &MutationFlags,
+    request: DeleteTaskLogsRequest,
+    if_none: Option<String>,
+) -> Result<CommandOutput, CommandError> {
+    let response = flags.mutate(request, TaskService::delete_task_logs).await?;
+    if let Some(message) = if_none.filter(|_| response.deleted == 0) {
+        return Err(CommandError::Failed(message));
+    }
+    flags
+        .client
+        .render(&response, |response| match response.deleted {
+            0 => "no logs were stored\n".to_owned(),
+            1 => "deleted the log of 1 attempt\n".to_owned(),
+            attempts => format!("deleted the logs of {attempts} attempts\n"),
+        })
+}
