@@ -21,6 +21,10 @@ async fn until_differs(cluster: &Cluster, id: u64, peer: u64, value: f64) {
     .await;
 }
 
+async fn compared_index(cluster: &Cluster, id: u64) -> f64 {
+    metrics(cluster.node(id).http).await["corndogs_state_compared_index"]
+}
+
 /// Waits until `/readyz` answers 503 with these words.
 async fn until_unready(cluster: &Cluster, id: u64, words: &str) -> String {
     wait_until("503 and the reason", async || {
@@ -94,6 +98,14 @@ async fn the_odd_one_out_stops_serving_and_the_others_go_on() {
     })
     .await;
     assert_refuses(&cluster, id).await;
+    // The healthy node keeps serving, although it can compare its state only with the one that it knows to be wrong.
+    let compared = compared_index(&cluster, others[1]).await;
+    wait_until("a later comparison", async || {
+        cluster.api(others[1]).assert_serves().await;
+        (compared_index(&cluster, others[1]).await > compared).then_some(())
+    })
+    .await;
+    cluster.api(others[1]).assert_serves().await;
     cluster.node_mut(others[0]).start();
     cluster.node_mut(others[0]).wait_ready().await;
 

@@ -45,10 +45,13 @@ pub struct StateComparison {
     pub index: u64,
     /// Whether a member's state differed from this node's when they were last compared.
     pub differs: BTreeMap<MemberId, bool>,
+    /// The members that have differed from a majority which included this node.
+    outvoted: BTreeSet<MemberId>,
 }
 
 impl StateComparison {
-    fn update(&mut self, status: &GroupStatus, judged: &Comparison) {
+    /// Returns the verdict to act on. A member that is known to be wrong casts no doubt on this node.
+    fn update(&mut self, status: &GroupStatus, judged: Comparison) -> Verdict {
         if judged.index > 0 {
             self.index = judged.index;
         }
@@ -58,6 +61,18 @@ impl StateComparison {
             Some((id, *differs?))
         });
         self.differs = known.collect();
+        self.outvoted
+            .retain(|id| self.differs.get(id) == Some(&true));
+        let members = status.members.iter().map(|member| member.id);
+        let mut differing = members.filter(|id| judged.peers.get(&id.id()) == Some(&true));
+        match judged.verdict {
+            Verdict::Same => self.outvoted.extend(differing),
+            Verdict::Split(_) if differing.all(|id| self.outvoted.contains(&id)) => {
+                return Verdict::Unknown;
+            }
+            _ => {}
+        }
+        judged.verdict
     }
 }
 
@@ -118,8 +133,8 @@ pub async fn compare_with_peers(node: &Node) -> bool {
     let voters = status.members.iter().filter(|member| member.is_voter);
     let voters: BTreeSet<u64> = voters.map(|member| member.id.id()).collect();
     let judged = compare_hashes(status.id.id(), &voters, &local_hashes(&node.store), &others);
-    node.compared.lock().update(&status, &judged);
-    apply_verdict(node, judged.verdict).await;
+    let verdict = node.compared.lock().update(&status, judged);
+    apply_verdict(node, verdict).await;
     !matches!(node.health.get(), Health::Diverged(_))
 }
 
