@@ -221,6 +221,54 @@ async def log(step: dict[str, Any]) -> None:
         await asyncio.sleep(0)
 
 
+class MaskingFormatter(logging.Formatter):
+    def format(self, record: logging.LogRecord) -> str:
+        fields = getattr(record, "fields", {})
+        masked = {name: "***" if name == "password" else value for name, value in fields.items()}
+        return json.dumps({"level": record.levelname, "message": record.getMessage(), **masked})
+
+
+class Forwarder(logging.Handler):
+    """Accepts every level, and leaves the decision to another handler, as loguru's bridge does."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.console = logging.StreamHandler()
+        self.console.setFormatter(MaskingFormatter())
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.levelno >= logging.INFO:
+            self.console.handle(record)
+
+
+class Unprintable:
+    def __str__(self) -> str:
+        raise ValueError("no text")
+
+
+RECORDS: dict[str, tuple[Any, ...]] = {
+    "suppressed": (logging.DEBUG, {}, "hidden"),
+    "masked": (logging.INFO, {"password": "hunter2"}, "signed in"),
+    "fields": (logging.ERROR, {"order": 4711, "code": "card_expired"}, "payment declined"),
+    "unprintable": (logging.INFO, {}, "odd value %s", Unprintable()),
+}
+# It isn't registered, so the worker still configures the root logger.
+structured = logging.Logger("structured", logging.DEBUG)
+structured.addHandler(Forwarder())
+
+
+async def log_record(step: dict[str, Any]) -> None:
+    level, fields, *message = RECORDS[step["case"]]
+    logger = logging.getLogger("contract") if step["case"] == "unprintable" else structured
+    logger.log(level, *message, extra={"fields": fields})
+
+
+async def bar(step: dict[str, Any]) -> None:
+    for number in range(step["times"]):
+        sys.stderr.write(f"\rimporting {number + 1}/{step['times']}".ljust(80))
+    sys.stderr.write("\n")
+
+
 async def submit_more(step: dict[str, Any]) -> None:
     await act.using(queue=step["queue"], unique_key=step.get("unique_key", "")).asubmit([])
 
@@ -294,6 +342,8 @@ STEPS = {
     "child": child,
     "report": report,
     "log": log,
+    "log_record": log_record,
+    "bar": bar,
     "submit": submit_more,
     "next": follow,
     "move": move,

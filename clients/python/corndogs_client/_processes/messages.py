@@ -9,7 +9,7 @@ from typing import BinaryIO, NamedTuple
 
 from .._proto import corndogs_pb2 as pb
 from .._proto.steps_pb2 import Step
-from .._task_logs.attempt_log import Source
+from .._task_logs.attempt_log import Late, Source
 from ..model import Progress
 
 _LENGTH_BYTES = 8
@@ -65,8 +65,9 @@ class Report(NamedTuple):
 
 
 class Output(NamedTuple):
-    position: int
-    source: Source
+    attempt: tuple[str, int]
+    """The uuid and the number, since a late record may belong to an earlier Start."""
+    source: Source | Late
     text: str
 
 

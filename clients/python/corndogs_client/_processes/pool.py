@@ -6,11 +6,12 @@ import signal
 from collections.abc import Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 
 from .._proto import corndogs_pb2 as pb
 from .._proto.steps_pb2 import Step
 from .._runtime import logs
+from .._task_logs.capture import Sink
 from .._worker import error_details, outcomes
 from .._worker.held_task import HeldTask, Lease
 from .._worker.link import Link
@@ -24,6 +25,8 @@ log = logs.logger()
 # The time for cleanup after the server has ended an attempt. It is short, because nothing holds back the next one.
 _LOST_LEASE_S = 2.0
 _MAX_FAILED_STARTS = 5
+# For how many of its latest attempts a process can send records that have waited in a queue.
+_MAX_OUTPUTS = 100
 
 
 class ProcessCrashed(Exception):
@@ -47,6 +50,16 @@ class _Process(ProcessHandle):
     """Those of `tasks`, if they are withheld until the process has exited."""
     finished_tasks = 0
     owes_stack = False
+
+    @cached_property
+    def outputs(self) -> dict[tuple[str, int], Sink]:
+        return {}
+
+    def add_output(self, held: HeldTask) -> None:
+        if held.output is not None:
+            self.outputs[held.task.uuid, held.task.attempt] = held.output
+        if len(self.outputs) > _MAX_OUTPUTS:
+            del self.outputs[next(iter(self.outputs))]
 
     def is_cancelled(self) -> bool:
         return all(held.cancelled.is_requested for held in reversed(self.tasks))
@@ -112,6 +125,7 @@ class ProcessPool:
             ]
             process.send(messages.Start(started, tasks[0].batch is not None))
             for position, held in enumerate(tasks):
+                process.add_output(held)
                 held.forward_notices = partial(process.forward_notices, position)
                 held.forward_notices()
 
@@ -131,7 +145,7 @@ class ProcessPool:
 
     def abandon(self, held: HeldTask) -> None:
         process = self._process_of[held.task.uuid]
-        if process.owes_stack and held.lease is Lease.HELD and not self._link.leases.is_stopping:
+        if process.owes_stack and not held.is_lost and not self._link.leases.is_stopping:
             process.dump_stack_and_kill()
         else:
             process.kill()
@@ -184,7 +198,7 @@ class ProcessPool:
                 self._update_slots()
             case messages.Report(position, progress):
                 process.tasks[position].report(progress)
-            case messages.Output(position, source, text) if output := process.tasks[position].output:
+            case messages.Output(attempt, source, text) if output := process.outputs.get(attempt):
                 output(source, text)
             case messages.Located(position, details) if failure := process.tasks[position].timeout_failure:
                 failure.fail.error_details.CopyFrom(details)

@@ -21,7 +21,8 @@ from .._proto import corndogs_pb2 as pb
 from .._proto.steps_pb2 import Step
 from .._runtime import event_loops
 from .._steps.journal import Journal
-from .._task_logs import capture
+from .._task_logs import capture, subprocesses
+from .._task_logs.attempt_log import Late, Source
 from .._worker import outcomes
 from .._worker.held_task import HeldTask
 from ..errors import Suspended
@@ -127,6 +128,7 @@ class TaskProcess:
     def _start(self, start: messages.Start) -> None:
         if start.tasks[0].has_log:
             capture.install()
+            subprocesses.install()
         self._tasks = [_ForwardedTask(self, position, task) for position, task in enumerate(start.tasks)]
         for held in self._tasks:
             held.batch = held.policy.batch if start.is_batch else None
@@ -135,12 +137,12 @@ class TaskProcess:
         if batch := [held for held in self._tasks if held.batch is not None]:
             self.handler.start([*batch])
 
-    def send(self, held: "_ForwardedTask", message: object) -> bool:
+    def send(self, held: "_ForwardedTask", message: object, is_late: bool = False) -> bool:
         """Sends a message about a task. Returns False in a thread that has outlived the task, or in a fork."""
         if os.getpid() != self._pid:
             return False
         with self._lock, suppress(ConnectionError):
-            if not held.is_reported:
+            if is_late or not held.is_reported:
                 self._socket.sendall(messages.encode(message))
                 return True
         return False
@@ -165,6 +167,7 @@ class TaskProcess:
         self._outcomes[held] = act
         if len(self._outcomes) < len(self._tasks):
             return
+        subprocesses.drain()
         with self._lock, suppress(ConnectionError):
             for each in self._tasks:
                 each._send_progress()
@@ -190,7 +193,11 @@ class _ForwardedTask(HeldTask):
         self.is_reported = False
         self._task_process = process
         if task.has_log:
-            self.output = lambda source, text: process.send(self, messages.Output(position, source, text))
+            self.output = self._send_output
+
+    def _send_output(self, source: Source | Late, text: str) -> None:
+        output = messages.Output((self.task.uuid, self.task.attempt), source, text)
+        self._task_process.send(self, output, isinstance(source, Late))
 
     def report(self, progress: Progress) -> None:
         is_scheduled, self.progress = self.progress is not None, progress

@@ -1,20 +1,34 @@
 """Formats one attempt's output as timestamped lines, in pages that only grow. The sender's lock guards it."""
 
 import functools
+import math
 import re
 import time
 from dataclasses import dataclass, field
 from enum import IntEnum
+from typing import NamedTuple
 
 from .._runtime.event_loops import now
 
 PAGE_BYTES = 4096
 _NEWEST_PAGES = 15
 _TRUNCATED = b" [truncated]\n"
+# A long line also keeps its end, where a record names its final exception.
+_END_BYTES = 1000
+# A progress bar below another one moves the cursor up after each update, and down again before the next.
+_CURSOR_UP = "\x1b[A"
+_UP_AND_DOWN = re.compile("(?:\x1b\\[A)+\n+")
 _SURROGATE = re.compile("[\ud800-\udfff]")
 
 Source = str | tuple[int, int]
-"""The level name of a log record, or the ids of a stream and of the thread that writes to it."""
+"""The level to show before a log record, or the ids of a stream and of the thread that writes to it."""
+
+
+class Late(NamedTuple):
+    """The source of a record that has waited in a queue, possibly until after its function has returned."""
+
+    level: str
+    logged_at: float
 
 
 class Outcome(IntEnum):
@@ -40,41 +54,60 @@ class AttemptLog:
     """Holds the newest page, and the earlier ones that the server still needs."""
 
     outcome = Outcome.RUNNING
-    is_closed = is_discarded = was_sent = False
-    stored_at = 0.0
+    is_discarded = was_sent = False
+    is_rejected = False
+    """Whether the server has rejected the last call that contained it."""
+    closed_at = math.inf
+    sent_at = stored_at = 0.0
 
     def __init__(self, uuid: str, attempt: int) -> None:
         self.uuid, self.attempt = uuid, attempt
         self.pages: list[Page] = []
         self.size = 0
         self.open_lines: dict[Source, tuple[float, str]] = {}
-        """The unterminated lines, and when each began."""
+        """The unterminated lines, and when each began. The updates of a progress bar begin with a carriage return."""
+        self._ended_early: set[Source] = set()
+        """The sources whose next newline belongs to a line that is already in a page."""
 
     def write(self, source: Source, text: str) -> None:
         if isinstance(source, str):
             if self.open_lines:
-                self.end_lines()
-            for line in f"{_timestamp()} {source} {text}".removesuffix("\n").split("\n"):
+                self.end_lines(with_bars=False)
+            for line in f"{_timestamp()} {source}{source and ' '}{text}".removesuffix("\n").split("\n"):
                 self._append(line)
             return
-        *lines, rest = text.split("\n")
+        began, start = self.open_lines.pop(source) if source in self.open_lines else (now(), "")
+        text = start + text
+        *lines, rest = (_UP_AND_DOWN.sub("\r", text) if _CURSOR_UP in text else text).split("\n")
         for line in lines:
-            _, start = self.open_lines.pop(source, None) or (0, f"{_timestamp()} ")
-            self._append(start + line)
+            if line or source not in self._ended_early:
+                self._append_printed(line)
+            self._ended_early.discard(source)
         if rest:
-            began, start = self.open_lines.get(source) or (now(), f"{_timestamp()} ")
-            self.open_lines[source] = began, (start + rest)[:PAGE_BYTES]
+            self.open_lines[source] = now() if lines else began, shortened(_last_update(rest))
 
-    def end_lines(self, min_age_s: float = 0) -> None:
+    def end_lines(self, min_age_s: float = 0, with_bars: bool = True) -> None:
         for source, (began, line) in list(self.open_lines.items()):
-            if now() - began >= min_age_s:
+            is_bar = line.startswith("\r")
+            # The sender calls this once per `min_age_s`, and a bar's next update arrives just afterwards.
+            if (with_bars and now() - began >= min_age_s / 2) if is_bar else now() - began >= min_age_s:
                 del self.open_lines[source]
-                self._append(line)
+                self._ended_early.add(source)
+                self._append_printed(line, 0 if is_bar else int((now() - began) * 1000))
+
+    def _append_printed(self, line: str, age_ms: int = 0) -> None:
+        if "\r" not in line or (line := _last_update(line).replace(_CURSOR_UP, "").strip("\r")):
+            self._append(f"{_timestamp(age_ms)} {line}")
 
     def _append(self, line: str) -> None:
         data = (line if line.isascii() else _SURROGATE.sub("\ufffd", line)).encode() + b"\n"
         if len(data) > PAGE_BYTES:
-            data = data[: PAGE_BYTES - len(_TRUNCATED)].decode(errors="ignore").encode() + _TRUNCATED
+            start = data[: PAGE_BYTES - len(_TRUNCATED)].decode(errors="ignore").encode()
+            self._store(start + _TRUNCATED)
+            data = b"[...]" + data[len(start) :][-_END_BYTES:].decode(errors="ignore").encode()
+        self._store(data)
+
+    def _store(self, data: bytes) -> None:
         pages = self.pages
         if not pages:
             pages.append(Page(0, 0))
@@ -99,8 +132,21 @@ class AttemptLog:
             self.pages, self.size = [self.pages[-1].successor() if self.pages[-1].data else self.pages[-1]], 0
 
 
-def _timestamp() -> str:
-    return _format_milliseconds(time.time_ns() // 1_000_000)
+def shortened(line: str) -> str:
+    """Removes the middle of a line, which would not be stored."""
+    return line if len(line) <= PAGE_BYTES + _END_BYTES else line[:PAGE_BYTES] + line[-_END_BYTES:]
+
+
+def _last_update(line: str) -> str:
+    """After a carriage return, further text replaces the line, as on a terminal. Blanks only erase a finished bar."""
+    if "\r" not in line:
+        return line
+    shown = next((each for each in reversed(line.split("\r")) if each.replace(_CURSOR_UP, "").strip()), "")
+    return f"\r{shown}" if shown and line.endswith(shown) else f"\r{shown}\r"
+
+
+def _timestamp(age_ms: int = 0) -> str:
+    return _format_milliseconds(time.time_ns() // 1_000_000 - age_ms)
 
 
 @functools.lru_cache(1)

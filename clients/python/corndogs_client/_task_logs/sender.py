@@ -3,8 +3,10 @@
 import _thread
 import asyncio
 import contextvars
+import math
 import os
-from collections.abc import Callable, Iterator
+from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
@@ -16,7 +18,7 @@ from .._runtime.event_loops import now
 from .._runtime.log_throttle import LogThrottle
 from .._status import Code
 from .._transport.nodes import Nodes
-from .attempt_log import AttemptLog, Outcome, Page, Source
+from .attempt_log import AttemptLog, Late, Outcome, Page, Source
 
 log = logs.logger()
 
@@ -49,13 +51,17 @@ def mode_of(option: object, name: str = "logs") -> str:
     return option.lower()
 
 
+def _rank(attempt: AttemptLog) -> int:
+    return len(Outcome) if attempt.is_rejected else attempt.outcome
+
+
 class TaskLog(NamedTuple):
     """A worker's handle on one attempt's log. Thread-safe."""
 
     sender: "Sender"
     attempt: AttemptLog
 
-    def write(self, source: Source, text: str) -> None:
+    def write(self, source: Source | Late, text: str) -> None:
         self.sender.write(self.attempt, source, text)
 
     def end(self, is_completed: bool) -> None:
@@ -64,7 +70,7 @@ class TaskLog(NamedTuple):
 
     def close(self) -> None:
         """Ignores further text: a thread that outlives its handler may go on to work for other tasks."""
-        self.attempt.is_closed = True
+        self.attempt.closed_at = min(self.attempt.closed_at, now())
 
 
 class Sender:
@@ -87,11 +93,14 @@ class Sender:
         """Returns None while the server doesn't support task logs."""
         return TaskLog(self, AttemptLog(uuid, attempt)) if now() >= self._paused_until else None
 
-    def write(self, attempt: AttemptLog, source: Source, text: str) -> None:
+    def write(self, attempt: AttemptLog, source: Source | Late, text: str) -> None:
+        logged_at = math.inf
+        if isinstance(source, Late):
+            logged_at, source = source.logged_at, source.level
         # In a forked child, the lock may be held indefinitely.
         if os.getpid() == self._pid:
             with self._lock:
-                if not attempt.is_closed:
+                if logged_at <= attempt.closed_at:
                     attempt.write(source, text)
                     self._track(attempt)
 
@@ -102,7 +111,7 @@ class Sender:
             attempt.outcome = Outcome.COMPLETED if is_completed else Outcome.FAILED
             attempt.end_lines()
             if is_completed and not self._keeps_all:
-                attempt.is_closed, attempt.is_discarded = True, attempt.was_sent
+                attempt.closed_at, attempt.is_discarded = -math.inf, attempt.was_sent
                 attempt.pages, attempt.size = [], 0
             self._update(attempt)
         if not is_completed:
@@ -124,12 +133,15 @@ class Sender:
         """Frees an eighth, so that few writes pay for the sort."""
         for attempt in sorted(self._unsent, key=lambda each: each.outcome is not Outcome.COMPLETED):
             is_crowded = len(self._unsent) > _MAX_UNSENT_LOGS * 7 // 8
-            if not is_crowded and self._unsent_bytes <= _MAX_UNSENT_BYTES * 7 // 8:
+            is_full = self._unsent_bytes > _MAX_UNSENT_BYTES * 7 // 8
+            if not is_crowded and not is_full:
                 return
-            attempt.drop_text()
-            self._unsent_bytes -= self._unsent[attempt]
-            self._unsent[attempt] = 0
-            if is_crowded:
+            is_forgotten = is_crowded and attempt.outcome is not Outcome.RUNNING
+            if is_full or is_forgotten:
+                attempt.drop_text()
+                self._unsent_bytes -= self._unsent[attempt]
+                self._unsent[attempt] = 0
+            if is_forgotten:
                 del self._unsent[attempt]
 
     def start(self) -> None:
@@ -164,18 +176,26 @@ class Sender:
             return False
         with self._lock:
             wanted = [each for each in self._unsent if not only_failed or each.outcome is Outcome.FAILED]
-        # A log that has just been stored goes last, so that a flood doesn't starve the others.
-        queue = iter(sorted(wanted, key=lambda each: (each.outcome, each.stored_at, each.size)))
+        # A log that has just been sent goes last, so that a flood doesn't starve the others.
+        queue = deque(sorted(wanted, key=lambda each: (_rank(each), each.sent_at, each.size)))
+        is_stored = True
         while writes := self._take(queue):
+            rank = _rank(writes[0][0])
             if not await self._call(writes):
-                return False
-        return True
+                if now() < self._paused_until:
+                    return False
+                # Logs that the server never stores must not block those of a lower rank.
+                is_stored, queue = False, deque(each for each in queue if _rank(each) > rank)
+        return is_stored
 
-    def _take(self, queue: Iterator[AttemptLog]) -> list[_Write]:
+    def _take(self, queue: deque[AttemptLog]) -> list[_Write]:
         writes: list[_Write] = []
-        size = 0
+        size, sent_at = 0, now()
         with self._lock:
-            for attempt in queue:
+            # A rejected log goes alone, because it may have been the reason.
+            while queue and not (writes and queue[0].is_rejected):
+                attempt = queue.popleft()
+                attempt.sent_at = sent_at
                 # A `print` consists of several writes, between which a busy process may run other threads for long.
                 attempt.end_lines(0 if self._is_stopping else _INTERVAL_S)
                 write = partial(pb.TaskLogWrite, uuid=attempt.uuid, attempt=attempt.attempt)
@@ -187,7 +207,8 @@ class Sender:
                     attempt.was_sent = True
                 if size + _WRITE_BYTES * len(writes) > _FULL_CALL_BYTES or len(writes) > _FULL_CALL_WRITES:
                     break
-        return writes
+        # An overloaded server drops the end of a call.
+        return sorted(writes, key=lambda write: (_rank(write[0]), write[0].stored_at))
 
     async def _call(self, writes: list[_Write]) -> bool:
         request = pb.WriteTaskLogsRequest(writes=[write for _, _, write in writes])
@@ -197,6 +218,9 @@ class Sender:
             )
         except Exception as error:
             self._report(error)
+            if not isinstance(error, errors.Unavailable) and now() >= self._paused_until:
+                for attempt, _, _ in writes:
+                    attempt.is_rejected = True
             return False
         dropped = set(response.dropped)
         with self._lock:
@@ -205,7 +229,7 @@ class Sender:
                     attempt.is_discarded = False
                 else:
                     page.stored_bytes = len(write.text.encode())
-                attempt.stored_at = now()
+                attempt.stored_at, attempt.is_rejected = now(), False
                 attempt.free_stored_pages()
                 self._update(attempt)
         return not dropped

@@ -99,6 +99,8 @@ class HeldTask:
     is_suspending = False
     """A suspended function only unwinds, so the next attempt doesn't wait for it."""
     is_forgotten = is_in_dead_hook = False
+    exceeded_time_limit_s = 0
+    """Its queue's time limit, if the server has ended the attempt for that reason."""
     slot_by = math.inf
     """When an automatically prefetched task is released, unless it has a slot."""
 

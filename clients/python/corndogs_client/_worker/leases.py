@@ -149,12 +149,25 @@ class Leases:
         if self.is_stopping or (self.is_blocked and held.is_coroutine):
             held.withdraw()
 
-    def lose(self, uuid: str, attempt: int) -> None:
+    def lose(self, uuid: str, attempt: int, time_limit_s: int = 0) -> None:
         held = self._held.get((uuid, attempt))
+        if held is not None and time_limit_s and not held.exceeded_time_limit_s:
+            held.exceeded_time_limit_s = time_limit_s
+            if held.state is State.RUNNING and not held.is_suspending:
+                self._overrun(held)
         if held is not None and held.lease is Lease.HELD:
             self._give_up_lease(held)
         if held is not None and not held.is_suspending:
             self._end_attempt(held)
+
+    def _overrun(self, held: HeldTask) -> None:
+        """The server has failed the attempt. The worker's own failure adds the stack, and runs the hooks."""
+        if held.timeout_failure is None:
+            self._time_out(held, outcomes.overrun_error(held.exceeded_time_limit_s))
+        if not self.runner.can_kill and held.timeout_report is None:
+            self._report_timeout(held)
+        held.lease = Lease.SETTLED
+        self._follow(held)
 
     def _give_up_lease(self, held: HeldTask) -> None:
         """This alone doesn't end the attempt: after an outage, the server may have kept the lease."""
@@ -295,6 +308,8 @@ class Leases:
 
     def ended(self, held: HeldTask, act: pb.WorkAct | None) -> None:
         act = held.timeout_failure or act
+        if held.exceeded_time_limit_s and held.timeout_failure is not None and held.timeout_report is None:
+            self._report_timeout(held)
         # A next task may have to wait for capacity in its queue.
         is_plain = act is not None and is_success(act) and not act.complete.HasField("next_task")
         is_plain = is_plain and held.lease is Lease.HELD
@@ -385,16 +400,21 @@ class Leases:
     def _check_time_limit(self, held: HeldTask, now: float) -> None:
         limit = held.policy.time_limit
         if held.timeout_failure is None and held.lease is not Lease.SETTLED and held.is_overdue(now):
-            error = TimeoutError(f"the attempt exceeded its time limit of {limit}")
-            self.runner.locate(held, error)
-            held.timeout_failure = outcomes.failed(held, error)
-            held.end_log(is_completed=False)
+            self._time_out(held, TimeoutError(f"the attempt exceeded its time limit of {limit}"))
             # After an outage, the server has kept a lease that has expired here.
             may_be_held = not held.is_lost or (held.lease is Lease.EXPIRED and held.message.reports_handler)
             if not self.runner.can_kill and may_be_held:
-                held.lease = Lease.SETTLED
-                held.timeout_report = self._spawn(self.reporter.report(held, held.timeout_failure))
+                self._report_timeout(held)
             self._end_attempt(held)
+
+    def _time_out(self, held: HeldTask, error: TimeoutError) -> None:
+        self.runner.locate(held, error)
+        held.timeout_failure = outcomes.failed(held, error)
+        held.end_log(is_completed=False)
+
+    def _report_timeout(self, held: HeldTask) -> None:
+        held.lease = Lease.SETTLED
+        held.timeout_report = self._spawn(self.reporter.report(held, held.timeout_failure))
 
     def _abandon_call(self, tasks: Collection[HeldTask]) -> None:
         if not self.runner.can_kill:

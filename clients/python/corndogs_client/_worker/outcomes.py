@@ -117,6 +117,13 @@ def failed(held: HeldTask, error: BaseException) -> pb.WorkAct:
     return Failure(error).of(held)
 
 
+def overrun_error(limit_s: int) -> TimeoutError:
+    """Returns the error of an attempt that has exceeded its queue's time limit, in the server's words."""
+    amounts = limit_s // 86_400, limit_s // 3600 % 24, limit_s // 60 % 60, limit_s % 60
+    limit = "".join(f"{amount}{unit}" for amount, unit in zip(amounts, "dhms", strict=True) if amount)
+    return TimeoutError(f"the attempt exceeded its queue's time limit of {limit}")
+
+
 def _completed(task: Task, result: Any, codec: Codec[Any]) -> pb.WorkAct:
     """Builds the completion for a function's return value. Raises an error if its next tasks are invalid."""
     then = result.task if isinstance(result, Next) else result

@@ -107,6 +107,8 @@ class Poller:
         answer = await self._nodes.call(
             method, request, kind, key=act.key, fenced=True, headers=headers, retry_for_s=max(timeout_s, 0.1)
         )
+        if what == "extend" and answer.exceeded_time_limit:
+            self._holder.lose(request.uuid, request.attempt, answer.exceeded_time_limit)
         is_step = what in ("begin_step", "save_step")
         if not answer.HasField("step" if is_step else "task"):
             return pb.WorkAnswer(code=Code.NOT_FOUND)

@@ -36,6 +36,13 @@ def _is_full(error: errors.CorndogsError, act: pb.WorkAct) -> bool:
     return error.reason == "disk_full" or (is_queue_full and act.complete.HasField("next_task"))
 
 
+def _log_loss(held: HeldTask, text: str) -> None:
+    if not held.exceeded_time_limit_s:
+        log.warning("task %s: %s", held.task.uuid, text)
+    elif held.timeout_failure is None:
+        log.warning("%s: %s; its outcome is discarded", held, outcomes.overrun_error(held.exceeded_time_limit_s))
+
+
 class Reporter:
     """Runs in the I/O loop."""
 
@@ -105,14 +112,14 @@ class Reporter:
             answer = await self.deliver(held, act, sent)
             held.end_log(is_completed=answer is not None and is_success(act))
             if not answer and not act.HasField("release"):
-                log.warning("task %s: no longer exists; abandoning the attempt", name)
+                _log_loss(held, "no longer exists; abandoning the attempt")
             elif answer and held.policy.on_dead and act.HasField("fail"):
                 state = answer.state or await self._session.server.legacy.state_after_failure(held.message)
                 if state == "dead":
                     held.is_in_dead_hook = True
                     await held.policy.on_dead(held.task, act.fail)
         except errors.LeaseLost as error:
-            log.warning("task %s: lease lost; abandoning the attempt: %s", name, error)
+            _log_loss(held, f"lease lost; abandoning the attempt: {error}")
         except errors.CorndogsError as error:
             if not is_success(act):
                 held.lease = Lease.EXPIRED

@@ -18,6 +18,13 @@ def of_thread(thread_id: int) -> TracebackType | None:
     return _traceback(frames)
 
 
+def of_callee(thread_id: int, caller: FrameType, end: FrameType | None = None) -> TracebackType | None:
+    """Returns a thread's stack below `caller`, down to `end` or the innermost frame."""
+    innermost = end or sys._current_frames().get(thread_id)
+    frames = [frame for frame, _ in traceback.walk_stack(innermost)] if innermost else []
+    return _traceback(frames[: frames.index(caller)]) if caller in frames else None
+
+
 def of_coroutine(coroutine: Any, loop_thread_id: int) -> TracebackType | None:
     """Returns the chain of awaits, or the event loop's stack if the coroutine blocks it."""
     if getattr(coroutine, "cr_running", False):

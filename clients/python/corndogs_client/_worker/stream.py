@@ -77,8 +77,8 @@ class Holder(Protocol):
     def take(self, message: pb.Task, is_late: bool = False, is_prefetched: bool = False) -> None:
         """Accepts a task. A late one's lease may have started long ago, and a prefetched one exceeds the credit."""
 
-    def lose(self, uuid: str, attempt: int) -> None:
-        """Handles the loss of a task's lease."""
+    def lose(self, uuid: str, attempt: int, time_limit_s: int = 0) -> None:
+        """Handles the loss of a task's lease, possibly at this time limit of its queue."""
 
 
 def abandoned_header(holder: Holder) -> Metadata:
@@ -297,7 +297,7 @@ class Stream:
                 pending.answer.set_result(answer)
         for lease in response.lost:
             self._abandoned.pop((lease.uuid, lease.attempt), None)
-            self._holder.lose(lease.uuid, lease.attempt)
+            self._holder.lose(lease.uuid, lease.attempt, lease.exceeded_time_limit)
         for task in response.tasks:
             self._received += 1
             is_late = task.reports_handler and self._last_received_at < self._late_until

@@ -26,7 +26,7 @@ from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._proto.frameworks_pb2 import FinishAttemptRequest
 from .._runtime.event_loops import now
-from . import _effects, _ended, _envelopes, _other_backends, _patience, _submits, _unprefixed
+from . import _effects, _ended, _envelopes, _other_backends, _overruns, _patience, _submits, _unprefixed
 from ._commits import Commit, is_superseded
 from ._deliveries import PAST_NS, Verdict, failure_of
 from ._effects import Effects, Ticket
@@ -309,7 +309,7 @@ def _call(task: Any, function: Original, /, *args: Any, **kwargs: Any) -> Any:
     attempt.task = task
     attempt.skip_if_ended()
     try:
-        result = function(*args, **kwargs)
+        result = _overruns.call(attempt.delivery_number or 0, attempt.ticket, function, *args, **kwargs)
     except BaseException as error:
         attempt.effects.is_open = attempt.has_run = True
         attempt.conclude_raised(error)
@@ -364,10 +364,11 @@ def _opened(attempt: Attempt, is_open: bool) -> Iterator[None]:
         attempt.effects.is_open = was_open
 
 
-def _interrupt(handler: Original, *args: Any) -> None:
+def _interrupt(handler: Original, signum: int, frame: Any) -> None:
     """A soft time limit, a revocation or a cancellation interrupts the function, but not the wait for its commit."""
     if attempt := _current.get():
         attempt.was_interrupted = True
         if attempt.has_run and (not attempt.is_concluded or attempt.verdict is Verdict.CANCELED):
             return
-    handler(*args)
+        _overruns.report(attempt.delivery_number or 0, frame)
+    handler(signum, frame)

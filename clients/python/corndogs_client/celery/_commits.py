@@ -37,7 +37,8 @@ def is_superseded(ticket: Ticket) -> bool:
     request = pb.GetTaskStateByIDRequest(uuid=ticket.uuid)
     task = ticket.endpoint.call("GetTaskStateByID", request, pb.GetTaskStateByIDResponse, changes=False).task
     is_held = task.reports_handler and task.attempt == ticket.attempt
-    if not is_held and task.last_error.startswith(TIME_LIMIT_EXCEEDED):
+    has_overrun = task.overrun.attempt >= ticket.attempt
+    if not is_held and (has_overrun if task.HasField("overrun") else task.last_error.startswith(TIME_LIMIT_EXCEEDED)):
         # A last attempt is reported as an expired lease, but the next delivery runs its error callbacks.
         return True
     if task.reports_handler:

@@ -36,7 +36,7 @@ MAX_PREFETCH = 1000
 PAST_NS = 1
 # The transitions with which a worker ends its attempt.
 OWN_ENDINGS = ("completed", "failed")
-# The server's error at a queue's time limit begins with this text.
+# Without the capability `overruns`, only this start of the error shows that a queue's time limit has ended an attempt.
 TIME_LIMIT_EXCEEDED = "the attempt exceeded its queue's time limit"
 # Celery decides how long a shutdown waits for running tasks.
 _GRACE = timedelta(days=365)
@@ -79,8 +79,18 @@ def claim(queues: Mapping[str, str], worker: Capacity, options: Mapping[str, Any
     )
 
 
+class Overrun(Exception):
+    """The cause of a WorkerLostError that only reports that the last attempt has exceeded its queue's time limit."""
+
+    def __init__(self, failure: pb.FailTaskRequest) -> None:
+        super().__init__(failure.error_details.stack_trace or failure.message)
+        self.failure = failure
+
+
 def failure_of(error: BaseException, traceback: str | None = None) -> pb.FailTaskRequest:
     """`traceback` may come from another process."""
+    if isinstance(cause := getattr(error, "__cause__", None), Overrun):
+        return pb.FailTaskRequest(message=cause.failure.message, error_details=cause.failure.error_details)
     details = error_details.of(error)
     if traceback:
         details.stack_trace, details.location = error_details.shortened_trace(traceback), ""
@@ -115,6 +125,8 @@ class Delivery:
         self.lineage: Lineage | None = None
         self.interrupt: Callable[[], object] = lambda: None
         """Called in Celery's thread if the task is canceled, or exceeds its queue's time limit."""
+        self.locate: Callable[[], object] = lambda: None
+        """Called before that in the background thread, because the solo pool's task blocks Celery's."""
         self.awaits_pool = False
         """Whether a Celery worker has it, but has not started it."""
         self.failure: pb.FailTaskRequest | None = None
@@ -137,11 +149,11 @@ class Delivery:
         """Turns the acknowledgment or rejection into a failure."""
         self.failure = failure_of(error, traceback)
 
-    def lose(self) -> None:
+    def lose(self, time_limit_s: int = 0) -> None:
         """Keeps its function from starting. An early acknowledgment also ends the lease, but is no loss."""
         self.is_lost = True
         if not self.is_settled:
-            _ended.add(self.number)
+            _ended.add(self.number, time_limit_s)
 
     def conclude(self, verdict: Verdict) -> None:
         """Takes the place of Celery's acknowledgment."""
@@ -192,9 +204,14 @@ class _Leases(Leases):
 
     runner: "Deliveries"
 
-    def lose(self, uuid: str, attempt: int) -> None:
+    def lose(self, uuid: str, attempt: int, time_limit_s: int = 0) -> None:
         held = self._held.get((uuid, attempt))
         delivery = self.runner.delivered.get(held) if held else None
+        if held is not None and delivery is not None and time_limit_s and not held.exceeded_time_limit_s:
+            held.exceeded_time_limit_s, held.lease = time_limit_s, Lease.LOST
+            delivery.lose(time_limit_s)
+            self._follow(held)
+            return self._abandon_delivery(held, delivery, str(outcomes.overrun_error(time_limit_s)), interrupts=True)
         if held is None or delivery is None or held.lease is not Lease.HELD or now() >= held.until:
             return super().lose(uuid, attempt)
         held.lease = Lease.LOST
@@ -217,14 +234,19 @@ class _Leases(Leases):
             history = await self._client._nodes.call("GetTaskHistory", request, GetTaskHistoryResponse, changes=False)
             transitions = [each for each in history.transitions if each.attempt == held.task.attempt]
             kinds = {each.kind for each in transitions}
-            overrun = next((each.error for each in transitions if each.error.startswith(TIME_LIMIT_EXCEEDED)), "")
+            texts = () if "overruns" in self.session.server.capabilities else [each.error for each in transitions]
+            overrun = next((text for text in texts if text.startswith(TIME_LIMIT_EXCEEDED)), "")
             if overrun or (kinds and kinds.isdisjoint(OWN_ENDINGS)):
-                log.warning("task %s: %s; abandoning the attempt", held.task.uuid, overrun or "lease lost")
-                if delivery.celery_id and not delivery.awaits_pool and held not in self.runner._parked:
-                    # If it keeps running, its slot is shown as occupied.
-                    held.unwind()
-                if overrun or "canceled" in kinds:
-                    self.runner.inbox.put(delivery.interrupt)
+                self._abandon_delivery(held, delivery, overrun or "lease lost", bool(overrun) or "canceled" in kinds)
+
+    def _abandon_delivery(self, held: HeldTask, delivery: Delivery, why: str, interrupts: bool) -> None:
+        log.warning("task %s: %s; abandoning the attempt", held.task.uuid, why)
+        if delivery.celery_id and not delivery.awaits_pool and held not in self.runner._parked:
+            # If it keeps running, its slot is shown as occupied.
+            held.unwind()
+        if interrupts:
+            delivery.locate()
+            self.runner.inbox.put(delivery.interrupt)
 
 
 class Deliveries:

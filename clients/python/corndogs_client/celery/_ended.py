@@ -10,6 +10,7 @@ import os
 _SLOTS = 65_536
 # A slot holds the whole number, so an ended delivery is never mistaken for another one.
 _table = memoryview(mmap.mmap(-1, 8 * _SLOTS)).cast("Q")
+_time_limits = memoryview(mmap.mmap(-1, 8 * _SLOTS)).cast("Q")
 _counter = itertools.count()
 
 
@@ -18,9 +19,15 @@ def new_number() -> int:
     return os.getpid() << 32 | next(_counter) % 2**32
 
 
-def add(number: int) -> None:
+def add(number: int, time_limit_s: int = 0) -> None:
+    _time_limits[number % _SLOTS] = time_limit_s or exceeded_time_limit(number)
     _table[number % _SLOTS] = number
 
 
 def includes(number: int) -> bool:
     return _table[number % _SLOTS] == number
+
+
+def exceeded_time_limit(number: int) -> int:
+    """Returns the queue's time limit in seconds, if that has ended the delivery's attempt, and otherwise 0."""
+    return _time_limits[number % _SLOTS] if includes(number) else 0

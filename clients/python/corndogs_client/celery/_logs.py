@@ -11,9 +11,12 @@ from typing import Any
 from celery import signals
 from celery.exceptions import Ignore
 from celery.utils.log import LoggingProxy
+from kombu.utils.encoding import safe_str
 
-from .._task_logs import capture
+from .._task_logs import capture, subprocesses
+from .._task_logs.attempt_log import Late, Source
 from .._task_logs.sender import Sender, mode_of
+from .._worker import outcomes
 from . import _ended
 from ._attempts import Concluded, unwrapped
 from ._background import background, wait_until
@@ -46,8 +49,19 @@ def run(
         capture.copy(log.write, "ERROR", f"the task was terminated\n{traceback.format_exc()}")
         raise
     finally:
+        if limit_s := _ended.exceeded_time_limit(number):
+            # Celery logs a success if the task has caught its interruption.
+            log.write("ERROR", f"{outcomes.overrun_error(limit_s)}; its outcome is discarded")
         log.close()
         log.end(is_completed)
+
+
+def with_subprocesses(trace: Callable[..., Any], *args: Any) -> Any:
+    subprocesses.install()
+    try:
+        return trace(*args)
+    finally:
+        subprocesses.drain()
 
 
 def _is_completed(result: Any, number: int) -> bool:
@@ -73,6 +87,7 @@ def _start(mode: str, endpoint: Endpoint) -> Sender:
 
 
 def _flush(**_: Any) -> None:
+    subprocesses.detach()
     stops: list[asyncio.Task[None]] = []
     own = [key for key in _senders if key[1] == os.getpid()]
 
@@ -85,11 +100,20 @@ def _flush(**_: Any) -> None:
 
 
 def _write_redirected(write: Callable[..., Any], proxy: Any, data: Any) -> Any:
-    """Celery logs each argument of `print` as a record. This joins them again, after the handlers' filters."""
+    """Celery logs each argument of `print` as a record. This joins them again, as far as the handlers write them."""
     if (sink := capture.current.get()) is None or not proxy.logger.isEnabledFor(proxy.loglevel):
         return write(proxy, data)
-    pieces: list[str] = []
-    count = capture.call_with(lambda _, piece: pieces.append(piece), write, proxy, data)
-    ends_line = not isinstance(data, str) or data.endswith("\n")
-    capture.copy(sink, (id(proxy), threading.get_ident()), "".join(pieces) + "\n" * ends_line)
+    stream, piece = (id(proxy), threading.get_ident()), safe_str(data).rstrip("\n")
+
+    def join(source: Source | Late, text: str) -> None:
+        if isinstance(source, Late):
+            sink(source, text)
+        else:
+            # A formatter may have masked or escaped the piece.
+            sink(stream, piece if piece in text else "\r" * piece.startswith("\r") + text)
+
+    count = capture.call_with(join, write, proxy, data)
+    if not isinstance(data, str) or data.endswith("\n"):
+        # Like Celery, this adds no empty line.
+        capture.copy(sink, stream, "\r\n")
     return count

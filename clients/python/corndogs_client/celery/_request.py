@@ -20,7 +20,7 @@ from celery.worker import request, state
 from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._runtime.event_loops import now
-from . import _patience, _unprefixed
+from . import _overruns, _patience, _unprefixed
 from ._attempts import Attempt, is_expected, unwrapped
 from ._commits import has_committed
 from ._deliveries import Delivery, Verdict
@@ -115,6 +115,7 @@ class Request(request.Request):
         if delivery.can_commit and self.task.acks_late:
             task, headers = delivery.task, self.request_dict
             delivery.interrupt = functools.partial(_interrupt, weakref.ref(self))
+            delivery.locate = functools.partial(_overruns.report, delivery.number)
             options = message.properties.get("priority") or 0, message.headers.get("corndogs")
             self._ticket = Ticket(
                 message.channel.connection.endpoint,
@@ -158,8 +159,9 @@ class Request(request.Request):
             return True
         if self._delivery is None or not self._delivery.is_exhausted:
             return False
+        overrun = _overruns.of_last_attempt(self.message.channel.connection.endpoint, self._delivery.task)
         try:
-            raise WorkerLostError(self._delivery.task.last_error)
+            raise WorkerLostError(self._delivery.task.last_error) from overrun
         except WorkerLostError:
             self.on_failure(ExceptionInfo())
         # Without `acks_late`, Celery assumes that it has acknowledged the task.

@@ -116,6 +116,7 @@ def _apply(
     run = functools.partial(_attempts.run, *context)
     if c.corndogs_logs != "off":
         attempt = request.message.channel.connection.endpoint, delivery.task.uuid, delivery.task.attempt
+        run = functools.partial(_logs.with_subprocesses, run) if request._has_own_process else run
         run = functools.partial(_logs.run, c.corndogs_logs, *attempt, delivery.number, run)
     return apply(_guarded(c.pool, run), args, *more, **{**options, "callback": on_return})
 

@@ -3,6 +3,7 @@
 import json
 import logging
 import os
+import subprocess
 import sys
 import time
 from contextlib import suppress
@@ -321,6 +322,11 @@ def talk(ending):
     logging.getLogger("shop").warning("password hunter2")
     if ending == "raise":
         raise KeyError("sold out")
+    if ending == "subprocess":
+        for done in range(100):
+            sys.stderr.write(f"\r{done + 1}%")
+        sys.stderr.write("\n")
+        subprocess.run("echo no space left >&2; exit 3", shell=True, check=True)
     while ending and not os.path.exists(ending):
         time.sleep(0.01)
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from celery.exceptions import WorkerLostError
 from celery_harness import Shop, lines, until
+from harness import Trial
 from servers import PATIENCE, Server
 
 SECOND = timedelta(seconds=1)
@@ -47,3 +48,22 @@ def test_last_attempt_fails_once_and_prefetched_tasks_keep_their_time(shop: Shop
     until(lambda: lines(tmp_path / "log").count("stop-1") == 4)
     events = [line for line in lines(tmp_path / "log") if line.startswith(("start", "errback"))]
     assert sorted(events) == ["errback-WorkerLostError"] * 4 + ["start-1"] * 4
+
+
+@pytest.mark.parametrize("pool", ["prefork", "threads"])
+def test_dead_task_names_the_limit_and_keeps_the_stack(shared_server: Server, tmp_path: Path, pool: str) -> None:
+    shop = Shop(shared_server, broker_transport_options={"logs": "failed"})
+    trial = Trial("celery", shared_server, tmp_path)
+    with shop.worker(pool):
+        shop.client.queues.set(shop.queue, time_limit=SECOND)
+        result = shop.send("gated", str(tmp_path), headers={"corndogs": {"max_attempts": 1}})
+        uuid = until(lambda: shop.tasks(result))[0].uuid
+        until(lambda: "errorDetails" in trial.task(uuid), "the stack")
+        (tmp_path / "1").touch()
+        found = trial.ends(uuid, "dead")
+        trial.await_log(uuid, "ERROR the attempt exceeded its queue's time limit of 1s.*\n$", attempt=1)
+    assert found["task"]["lastError"] == "the attempt exceeded its queue's time limit of 1s"
+    details = found["errorDetails"]
+    assert (details["errorType"], details["location"]) == ("TimeoutError", "celery_shop.py in gated")
+    assert "in gated" in details["stackTrace"]
+    assert "_is_skipped" not in details["stackTrace"]

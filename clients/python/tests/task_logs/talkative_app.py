@@ -5,6 +5,7 @@ import ctypes
 import logging
 import os
 import signal
+import subprocess
 import sys
 import threading
 import time
@@ -76,6 +77,24 @@ def talk(how: str) -> None:
     if how == "crash":
         os.kill(os.getpid(), signal.SIGKILL)
     raise ValueError("no such customer")
+
+
+@app.task
+def convert() -> None:
+    print("converting")
+    subprocess.run("echo frame 1; echo no space left >&2; exit 3", shell=True, check=True)
+
+
+@app.task
+def hang_without_limit() -> None:
+    wait_for_database()
+
+
+def note_death(task: object, error: Exception) -> None:
+    print(f"on_dead: {error}")
+
+
+app.on_dead = note_death
 
 
 @app.task(handles_cancel=True)

@@ -5,6 +5,7 @@ from datetime import datetime, timezone
 
 import pytest
 
+from corndogs_client._task_logs import attempt_log
 from corndogs_client._task_logs.attempt_log import AttemptLog
 
 STDOUT, STDERR = (1, 0), (2, 0)
@@ -43,9 +44,9 @@ def test_surrogates_become_replacement_characters(log: AttemptLog) -> None:
 def test_endless_line_is_truncated_visibly(log: AttemptLog, character: str) -> None:
     for _ in range(1000):
         log.write(STDOUT, character * 1000)
-    assert sum(len(line) for _, line in log.open_lines.values()) <= 4096
-    log.write(STDOUT, "\nnext\n")
-    assert re.fullmatch(f"@{character}{{1000,}} \\[truncated]\n@next\n", text(log))
+    assert sum(len(line) for _, line in log.open_lines.values()) <= 5096
+    log.write(STDOUT, "KeyError\nnext\n")
+    assert re.fullmatch(f"@{character}{{1000,}} \\[truncated]\n\\[...]{character}{{200,}}KeyError\n@next\n", text(log))
     assert all(len(page.data) <= 4096 for page in log.pages)
 
 
@@ -62,3 +63,25 @@ def test_flood_keeps_the_first_page_and_the_newest_15(log: AttemptLog) -> None:
         log.write(STDOUT, f"{number:998}\n")
     assert [(page.number, page.offset) for page in log.pages] == [(n, 4096 * n) for n in (0, *range(85, 100))]
     assert text(log).replace("@", " ").split() == [str(number) for number in (*range(4), *range(340, 400))]
+
+
+def test_progress_bar_keeps_an_update_per_second_and_its_last(log: AttemptLog, monkeypatch: pytest.MonkeyPatch) -> None:
+    for tenth in range(1, 26):
+        monkeypatch.setattr(attempt_log, "now", lambda: tenth / 10)
+        log.write(STDERR, f"\r{tenth}%")
+        if tenth == 15:
+            log.write("WARNING", "slow")
+        if tenth % 10 == 0:
+            log.end_lines(1)
+    log.write(STDERR, "\r    \r")
+    log.end_lines()
+    log.write(STDERR, "\ndone\r\n")
+    assert text(log) == "@10%\n@WARNING slow\n@20%\n@25%\n@done\n"
+
+
+def test_nested_progress_bar_is_condensed(log: AttemptLog) -> None:
+    log.write(STDERR, "\router")
+    for piece in ["\n", "\rinner", "\x1b[A"] * 50:
+        log.write(STDERR, piece)
+    log.end_lines()
+    assert text(log) == "@outer\n@inner\n"

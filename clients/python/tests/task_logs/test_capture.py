@@ -4,12 +4,25 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 PRELUDE = """
-import logging, logging.config, sys
+import logging, logging.config, logging.handlers, os, sys
 from corndogs_client._task_logs import capture
+early = logging.FileHandler(os.devnull)
 capture.install()
 captured, log = [], logging.getLogger("shop")
-capture.current.set(lambda source, text: captured.append(f"{source} {text}" if isinstance(source, str) else text))
+def sink(source, text):
+    level = getattr(source, "level", source)
+    captured.append(f"{level} {text}" if isinstance(level, str) and level else text)
+capture.current.set(sink)
+class Mask(logging.Formatter):
+    def format(self, record):
+        return super().format(record).replace("hunter2", "***")
+def masking(handler):
+    handler.setLevel("INFO")
+    handler.setFormatter(Mask("%(asctime)s %(levelname)s %(message)s order=%(order)s", defaults={"order": 0}))
+    return handler
 """
 
 
@@ -34,7 +47,7 @@ log.debug("below the handler's level")
 log.info("two")
 sys.stderr.writelines(["three"])
 """)
-    assert captured == "WARNING last resort|INFO one|INFO two|three"
+    assert captured == "WARNING last resort|INFO basic one|INFO two|three"
     assert stderr == "last resort\nbasic one\ntwo\nthree"
 
 
@@ -53,8 +66,8 @@ log.warning("private")
 
 
 def test_invalid_record_raises_nothing() -> None:
-    captured, _ = run('log.warning("%d", "text")')
-    assert captured.startswith("WARNING cannot format the record from <string>:")
+    captured, stderr = run('log.warning("%d", "text")')
+    assert f"{captured}\n" == f"WARNING {stderr}"
 
 
 def test_silenced_logger_is_not_captured() -> None:
@@ -65,3 +78,111 @@ log.propagate = False
 log.error("password")
 """)
     assert (captured, stderr) == ("", "")
+
+
+@pytest.mark.parametrize(
+    "handlers",
+    [
+        "masking(logging.StreamHandler())",
+        "masking(early)",
+        "masking(logging.handlers.WatchedFileHandler(os.devnull, delay=True))",
+        "masking(logging.handlers.SysLogHandler(syslog.getsockname()))",
+        "logging.handlers.MemoryHandler(10, target=masking(early))",
+        "masking(logging.StreamHandler(sys.stderr)), masking(logging.StreamHandler()), masking(early)",
+        "queued(masking(logging.StreamHandler()))",
+        "queued(masking(early)), masking(logging.StreamHandler())",
+    ],
+)
+def test_record_is_stored_once_as_a_handler_writes_it(handlers: str) -> None:
+    captured, _ = run(f"""
+import queue, socket
+syslog, waiting = socket.socket(type=socket.SOCK_DGRAM), queue.Queue()
+syslog.bind(("127.0.0.1", 0))
+def queued(handler):
+    logging.handlers.QueueListener(waiting, handler).start()
+    return logging.handlers.QueueHandler(waiting)
+log.handlers, log.level = [{handlers}], logging.INFO
+log.info("password hunter2")
+log.error("declined", extra=dict(order=4711))
+waiting.join()
+""")
+    assert captured == "INFO password *** order=0|ERROR declined order=4711"
+
+
+def test_console_wins_over_a_file() -> None:
+    captured, _ = run('log.handlers = [early, masking(logging.StreamHandler())]\nlog.error("hunter2")')
+    assert captured == "ERROR *** order=0"
+
+
+def test_bridge_to_another_library_decides_what_is_stored_and_finds_the_caller() -> None:
+    captured, stderr = run("""
+class Bridge(logging.Handler):
+    def emit(self, record):
+        text, frame = self.format(record), sys._getframe(1)
+        while frame.f_code.co_filename == logging.__file__:
+            frame = frame.f_back
+        if record.levelno >= logging.INFO:
+            print(record.levelname, frame.f_code.co_name, text, file=sys.stderr)
+logging.basicConfig(handlers=[Bridge()], level=0, format="%(message)s")
+log.debug("secret")
+log.info("shown")
+""")
+    assert (captured, stderr) == ("INFO <module> shown", "INFO <module> shown\n")
+
+
+def test_buffered_record_of_another_task_is_not_stored() -> None:
+    captured, _ = run("""
+log.addHandler(logging.handlers.MemoryHandler(10, target=early))
+capture.call_with(None, log.warning, "other")
+log.error("own")
+""")
+    assert captured == "ERROR own"
+
+
+def test_wrapper_of_a_stream_masks_printed_text() -> None:
+    captured, _ = run("""
+class Masking:
+    write = lambda _, text: sys.__stderr__.write(text.replace("hunter2", "***"))
+    flush = lambda _: None
+sys.stderr = Masking()
+capture.install()
+sys.stderr.write("hunter2")
+""")
+    assert captured == "***"
+
+
+def test_subclass_of_str_reaches_the_sink_without_its_attributes() -> None:
+    captured, _ = run("""
+capture.current.set(lambda _, text: captured.append(type(text).__name__))
+sys.stderr.write(type("Message", (str,), {})("text"))
+""")
+    assert captured == "str"
+
+
+def test_subprocess_output_is_copied_only_if_it_is_inherited() -> None:
+    captured, stderr = run("""
+import asyncio, subprocess
+from corndogs_client._task_logs import subprocesses
+subprocesses.install()
+subprocesses._DRAIN_S = 60
+assert subprocess.run("echo private; echo a >&2", shell=True, stdout=subprocess.PIPE).stdout == b"private\\n"
+subprocess.run(["echo", "b"], stdout=sys.stderr)
+assert os.system("echo c >&2; exit 3") == 3 << 8
+async def main():
+    await (await asyncio.create_subprocess_shell("echo d >&2")).wait()
+asyncio.run(main())
+subprocesses.drain()
+""")
+    assert (captured.replace("|", "").split(), stderr) == (list("abcd"), "a\nb\nc\nd\n")
+
+
+def test_detached_subprocess_keeps_its_output_after_the_exit() -> None:
+    _, stderr = run("""
+import subprocess
+from corndogs_client._task_logs import subprocesses
+subprocesses.install()
+reader, writer = os.pipe()
+subprocess.Popen("cat; echo survived >&2", shell=True, stdin=reader)
+subprocesses.detach()
+""")
+    assert stderr == "survived\n"

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 from harness import Trial
+from polling import until
 from servers import Server
 from talkative import PROCESSES, functions_in, run_until_dead, worker
 
@@ -34,6 +35,21 @@ def test_time_limit_reports_the_handlers_stack(trial: Trial, function: str, call
     assert functions_in(details["stackTrace"]) == [function, callee]
     assert "exceeded its time limit" in details["stackTrace"]
     assert (details["errorType"], details["location"]) == ("TimeoutError", f"talkative_app.py in {callee}")
+
+
+@pytest.mark.parametrize("options", [(), PROCESSES], ids=["threads", "processes"])
+def test_queues_time_limit_reports_the_stack_and_calls_the_hook(
+    shared_server: Server, options: tuple[str, ...], capfd: pytest.CaptureFixture[str]
+) -> None:
+    output = []
+    with worker(shared_server, *options) as trial:
+        trial.call("SetQueue", queue=trial.queue, timeLimit=1)
+        uuid, _ = run_until_dead(trial, "hang_without_limit")
+        until(lambda: output.extend(capfd.readouterr()) or "on_dead" in "".join(output), "the hook")
+        details = trial.task(uuid)["errorDetails"]
+    assert functions_in(details["stackTrace"]) == ["hang_without_limit", "wait_for_database"]
+    assert "queue's time limit of 1s" in details["stackTrace"]
+    assert "lease lost" not in "".join(output)
 
 
 @pytest.mark.slow

@@ -11,6 +11,7 @@ from corndogs_client._proto import logs_pb2 as pb
 from corndogs_client._status import Code
 from corndogs_client._task_logs import attempt_log
 from corndogs_client._task_logs import sender as module
+from corndogs_client._task_logs.attempt_log import Late
 from corndogs_client._task_logs.sender import Sender, TaskLog, mode_of
 
 STDOUT = (1, 0)
@@ -171,6 +172,50 @@ def test_many_small_logs_are_bounded_and_divided_among_calls() -> None:
     for number in range(21_000):
         rig.log(str(number)).end(True)
     assert 15_000 < len(rig.send()) <= 20_000
+
+
+def test_full_buffer_never_forgets_a_running_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(module, "_MAX_UNSENT_LOGS", 8)
+    rig = Rig()
+    rig.log("running")
+    for number in range(20):
+        rig.log(str(number)).end(False)
+    assert any(write.uuid == "running" and write.text for write in rig.send())
+
+
+def test_log_whose_calls_are_rejected_blocks_no_other() -> None:
+    rig, stored = Rig(), set()
+
+    def respond(request: pb.WriteTaskLogsRequest) -> None:
+        if "bad" in (names := {write.uuid for write in request.writes}):
+            raise errors.of(Code.PERMISSION_DENIED, "rejected", False)
+        stored.update(names)
+
+    rig.respond = respond
+    rig.log("bad").end(False)
+    for name in "abc":
+        rig.log(name)
+        rig.send()
+    rig.send()
+    assert stored == set("abc")
+
+
+def test_logs_that_are_always_dropped_block_no_other() -> None:
+    rig = Rig()
+    for number in range(6):
+        rig.log(str(number), PAGE * 16).end(False)
+    rig.log("running")
+    rig.respond = lambda request: range(len(request.writes))
+    assert {write.uuid for _ in range(2) for write in rig.send()} == {*"012345", "running"}
+
+
+def test_queued_record_is_stored_only_if_it_was_logged_before_the_return() -> None:
+    rig = Rig()
+    log, before = rig.log("a", ""), module.now()
+    log.close()
+    log.write(Late("INFO", before), "queued")
+    log.write(Late("INFO", module.now()), "from a leftover thread")
+    assert rig.send()[0].text.endswith("Z INFO queued\n")
 
 
 def test_failure_and_exit_do_not_wait_for_the_interval(monkeypatch: pytest.MonkeyPatch) -> None:

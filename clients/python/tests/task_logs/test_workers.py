@@ -31,6 +31,18 @@ def test_killed_task_process_loses_nothing(shared_server: Server) -> None:
         assert wait_for_log(trial, uuid, "last words") == OUTPUT
 
 
+def test_failed_subprocess_of_a_task_process_explains_itself(
+    shared_server: Server, capfd: pytest.CaptureFixture[str]
+) -> None:
+    with worker(shared_server, "--logs", "failed", *PROCESSES) as trial:
+        uuid, _ = run_until_dead(trial, "convert")
+        lines = wait_for_log(trial, uuid, "CalledProcessError")
+    assert sorted(lines[:3]) == ["converting", "frame 1", "no space left"]
+    out, err = capfd.readouterr()
+    assert "converting\nframe 1\n" in out
+    assert "no space left\n" in err
+
+
 def test_invalid_environment_variable_stops_the_worker(shared_server: Server) -> None:
     ran = subprocess.run(**command(shared_server, "q", CORNDOGS_TASK_LOGS="yes"), capture_output=True, timeout=PATIENCE)
     assert ran.returncode == 2
