@@ -75,6 +75,9 @@ enum Step {
         text: String,
         times: Option<u32>,
     },
+    LogRecord {
+        case: String,
+    },
     Submit {
         queue: String,
         #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -209,6 +212,7 @@ async fn run(client: &Client, job: &Job, act: Act) -> Result<Outcome, AnyError> 
             }
             Step::Report { times, s } => report(job, times, s).await,
             Step::Log { text, times } => log(&text, times.unwrap_or(1)).await,
+            Step::LogRecord { case } => crate::logging::record(&case),
             Step::Submit { queue, unique_key } => {
                 let task = client.submit(queue, &nothing).unique_key(unique_key);
                 task.send().await?;

@@ -7,13 +7,11 @@ use std::time::Duration;
 
 use corndogs_client::{
     Client, Error, Job, Message, Options, Outcome, RetryBackoff, TaskRef, TestRun, Uuid, Worker,
-    task_log_writer,
 };
 use futures::future::join_all;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
-use tracing_subscriber::fmt::writer::MakeWriterExt;
 
 use events::{Response, say};
 use functions::{Act, GO, Values, bulk, handle};
@@ -23,6 +21,7 @@ mod durable;
 mod events;
 mod functions;
 mod ledger;
+mod logging;
 mod lookups;
 
 #[derive(Deserialize)]
@@ -135,10 +134,7 @@ struct Work {
 /// Most programs have several threads for their handlers. With one, a handler that blocks holds up as much as it can.
 #[tokio::main(worker_threads = 1)]
 async fn main() -> Result<(), Error> {
-    let log = tracing_subscriber::fmt()
-        .with_ansi(false)
-        .with_target(false);
-    log.with_writer(std::io::stderr.and(task_log_writer)).init();
+    logging::init();
     let mut client = Options::default().build()?;
     let (hand, mut requests) = mpsc::unbounded_channel();
     std::thread::spawn(move || {

@@ -6,10 +6,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::attempts::SharedLog;
 use super::pages::PAGE_BYTES;
-use crate::convert::truncate_utf8;
 
-/// Leaves space on the page for the timestamp and the truncation mark.
-const MAX_LINE_BYTES: usize = PAGE_BYTES - 40;
+/// The start of a long line that is kept. It leaves space on the page for the timestamp and the truncation mark.
+const HEAD_BYTES: usize = PAGE_BYTES - 40;
+/// The end of a long line that is kept, which often names the final error.
+const TAIL_BYTES: usize = 900;
 /// The shape of the default timestamp of `tracing_subscriber`, with 0 for any digit.
 const DEFAULT_TIMESTAMP: &str = "0000-00-00T00:00:00.000000Z";
 
@@ -34,6 +35,8 @@ pub fn capture<F: Future>(log: Option<SharedLog>, work: F) -> impl Future<Output
 /// tracing_subscriber::fmt().with_writer(writer).init();
 /// ```
 ///
+/// Add it to the layer that already prints your events: a separate layer lacks that one's filter and redaction.
+///
 /// A spawned task or thread is outside the handler, but it can use a writer that the handler passes to it.
 #[must_use]
 pub fn task_log_writer() -> TaskLogWriter {
@@ -51,8 +54,10 @@ impl io::Write for TaskLogWriter {
     fn write(&mut self, record: &[u8]) -> io::Result<usize> {
         if let Some(log) = &self.0 {
             // The worker's thread takes this lock too, so it is held for only one line.
-            for line in lines(&String::from_utf8_lossy(record), SystemTime::now()) {
-                log.lock().pages.push(&line);
+            for (head, tail) in lines(&String::from_utf8_lossy(record), SystemTime::now()) {
+                let pages = &mut log.lock().pages;
+                pages.push(&head);
+                tail.iter().for_each(|tail| pages.push(tail));
             }
         }
         Ok(record.len())
@@ -60,7 +65,10 @@ impl io::Write for TaskLogWriter {
 
     // The default implementation writes each argument separately.
     fn write_fmt(&mut self, record: fmt::Arguments<'_>) -> io::Result<()> {
-        self.write_all(record.to_string().as_bytes())
+        let mut text = String::new();
+        // `to_string` would panic if a value fails to format itself.
+        _ = fmt::write(&mut text, record);
+        self.write_all(text.as_bytes())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -68,18 +76,26 @@ impl io::Write for TaskLogWriter {
     }
 }
 
-/// Divides a record into lines that each fit on a page.
-fn lines(record: &str, now: SystemTime) -> impl Iterator<Item = String> {
+/// Divides a record into lines. One that doesn't fit on a page has a second part.
+fn lines(record: &str, now: SystemTime) -> impl Iterator<Item = (String, Option<String>)> {
     record.lines().enumerate().map(move |(number, line)| {
         let (mut text, mut stamp) = (without_colors(line), String::new());
         if number == 0 {
             (text, stamp) = (without_timestamp(&text).to_owned(), timestamp(now));
         }
-        let ending = match text.len() > MAX_LINE_BYTES {
-            true => " [truncated]\n",
-            false => "\n",
+        if text.len() <= HEAD_BYTES {
+            return (stamp + &text + "\n", None);
+        }
+        let head = (0..=HEAD_BYTES).rev().find_map(|end| text.get(..end));
+        let head = head.unwrap_or_default();
+        let start = head.len().max(text.len() - TAIL_BYTES);
+        let tail = (start..=text.len()).find_map(|start| text.get(start..));
+        let mark = if start > head.len() {
+            " [truncated] "
+        } else {
+            ""
         };
-        stamp + &truncate_utf8(text, MAX_LINE_BYTES) + ending
+        (stamp + head + mark, tail.map(|tail| format!("{tail}\n")))
     })
 }
 
@@ -131,13 +147,16 @@ mod tests {
         let record =
             "\x1b[2m2027-01-04T01:02:03.456789Z\x1b[0m \x1b[32m INFO\x1b[0m a\n  b\x1b[2J\n";
         let expected = ["1994-11-06T08:49:37.045Z INFO a\n", "  b\x1b[2J\n"];
+        let expected = expected.map(|line| (line.to_owned(), None));
         assert_eq!(Vec::from_iter(lines(record, now)), expected);
     }
 
     #[test]
-    fn long_line_is_truncated_and_the_next_is_kept() {
-        let lines = Vec::from_iter(lines(&("€".repeat(2000) + "\nnext"), UNIX_EPOCH));
-        assert!(lines[0].len() <= PAGE_BYTES && lines[0].ends_with("€ [truncated]\n"));
-        assert_eq!(lines[1..], ["next\n"]);
+    fn long_line_keeps_its_end_and_the_next_is_kept() {
+        let lines = Vec::from_iter(lines(&("€".repeat(2000) + "!\nnext"), UNIX_EPOCH));
+        let (head, tail) = &lines[0];
+        assert!(head.len() <= PAGE_BYTES && head.ends_with("€ [truncated] "));
+        assert_eq!(*tail, Some("€".repeat(299) + "!\n"));
+        assert_eq!(lines[1..], [("next\n".to_owned(), None)]);
     }
 }

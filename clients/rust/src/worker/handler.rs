@@ -136,6 +136,13 @@ impl Fault {
         }
     }
 
+    pub fn queue_time_limit(limit: Duration) -> Self {
+        Self {
+            message: format!("the attempt exceeded its queue's time limit of {limit:?}"),
+            error_type: TIME_LIMIT,
+        }
+    }
+
     pub fn is_time_limit(&self) -> bool {
         self.error_type == TIME_LIMIT
     }

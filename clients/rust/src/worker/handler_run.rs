@@ -2,10 +2,12 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::handler::Fault;
 use crate::proto::{self, HandlerReport, HandlerState};
 
 #[derive(Default)]
@@ -23,6 +25,8 @@ pub struct HandlerRun {
     /// Cancelled when the attempt has ended. A lease that has expired only on this process's clock doesn't end it.
     pub attempt_ended: CancellationToken,
     pub has_timed_out: AtomicBool,
+    /// The queue's time limit, once the server has failed the attempt for exceeding it.
+    pub exceeded_limit: OnceLock<Duration>,
     pub is_abandoned: AtomicBool,
     /// Whether the handler was still running at the end of the longest hold.
     pub has_outlived_hold: AtomicBool,
@@ -46,6 +50,12 @@ impl HandlerRun {
             (_, None) => HandlerState::Running,
             _ => HandlerState::Ended,
         }
+    }
+
+    /// The failure of a handler that has exceeded its queue's time limit.
+    pub fn overrun(&self) -> Option<Fault> {
+        let limit = self.began.get().and(self.exceeded_limit.get())?;
+        Some(Fault::queue_time_limit(*limit))
     }
 
     /// Whether a later attempt of the task has to wait for this one.

@@ -253,6 +253,10 @@ impl Slots {
             for task in batch {
                 task.abandoned.cancelled().await;
             }
+            // As at the worker's own time limit, the handler may clean up first.
+            if let Some(fault) = batch.iter().find_map(|task| task.run.overrun()) {
+                return fault;
+            }
             handle.abort();
             pending().await
         };
@@ -267,7 +271,7 @@ impl Slots {
                 }
                 Err(Fault::time_limit(limit))
             }
-            never = abort_when_abandoned => never,
+            fault = abort_when_abandoned => Err(fault),
         };
 
         let results = results.unwrap_or_else(|fault| vec![Err(fault); batch.len()]);

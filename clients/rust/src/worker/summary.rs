@@ -25,7 +25,7 @@ pub struct Summary {
     pub moved: u64,
     /// Tasks that were suspended to wait for a signal, a child task or a timeout.
     pub suspended: u64,
-    /// Tasks that were released for a retry, because the handler requested one, failed or panicked.
+    /// Tasks that were released for a retry, because the handler requested one, failed, panicked or exceeded a time limit.
     pub given_back: u64,
     /// Tasks that went to the state `dead`.
     pub dead: u64,

@@ -221,6 +221,7 @@ impl HeldTask {
             result = self.result() => result,
             () = self.interrupted() => self.cancel_handler().await,
         };
+        let result = self.run.overrun().map(Err).or(result);
         let message = match &result {
             Some(Err(fault)) => Some(fault.message.clone()),
             Some(Ok(Outcome::Failed(failure))) => Some(failure.to_string()),
@@ -258,6 +259,11 @@ impl HeldTask {
     async fn cancel_handler(&self) -> Option<HandlerResult> {
         self.withdraw();
         self.job.journal.cancelled.cancel();
+        if self.run.overrun().is_some() {
+            self.run.has_timed_out.store(true, Ordering::Relaxed);
+            self.abandoned.cancel();
+            return None;
+        }
         let abort = async {
             let halted = &self.session.halted;
             let _ = timeout(self.session.settings.grace, halted.cancelled()).await;

@@ -36,7 +36,10 @@ impl HeldTask {
                 self.fail_permanently(message).await
             }
             Err(error @ Error::Unavailable { .. }) => self.unconfirmed(&error),
-            Err(error) if error.is_lost() => self.unconfirmed(&error),
+            Err(error) if error.is_lost() => match self.run.overrun() {
+                Some(fault) => self.report_fault(fault).await,
+                None => self.unconfirmed(&error),
+            },
             Err(error) => self.report_fault(Fault::of(&error)).await,
         }
     }
@@ -262,6 +265,8 @@ impl HeldTask {
                 TaskEnd::Dead
             }
             Ok(_) => end,
+            // The server has already failed the attempt.
+            Err(_) if self.run.overrun().is_some() => end,
             Err(error) => self.unconfirmed(&error),
         }
     }

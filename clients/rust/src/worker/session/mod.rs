@@ -103,9 +103,12 @@ struct State {
 }
 
 impl State {
-    fn lose(&mut self, key: (Uuid, i64)) {
+    fn lose(&mut self, key: (Uuid, i64), exceeded_limit_s: i64) {
         self.abandoned.remove(&key);
         if let Some(run) = self.runs.get(&key) {
+            if let Ok(seconds @ 1..) = exceeded_limit_s.try_into() {
+                _ = run.exceeded_limit.set(Duration::from_secs(seconds));
+            }
             run.attempt_ended.cancel();
         }
         if let Some(lost) = self.held.get(&key) {
@@ -247,7 +250,7 @@ impl Session {
 
     /// Handles the server's report that a lease is lost.
     pub fn lose(&self, task: &Task) {
-        self.state().lose((task.uuid, task.attempt));
+        self.state().lose((task.uuid, task.attempt), 0);
     }
 
     /// An earlier attempt whose handler is running, or whose outcome is not acknowledged; otherwise 0.
@@ -337,7 +340,7 @@ impl Session {
         }
         // The capabilities may have changed with the stream.
         if response.is_none() && is_supported() {
-            response = Some(Box::pin(self.send_as_call(act.clone(), within)).await);
+            response = Some(Box::pin(self.send_as_call(task, act.clone(), within)).await);
         }
         match response {
             Some(Err(error)) if capability.is_some() && legacy::is_unsupported(&error) => {}

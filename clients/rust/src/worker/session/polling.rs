@@ -6,12 +6,12 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::{MAX_BACKOFF, Session, abandoned};
-use crate::Error;
 use crate::error::retry_after;
 use crate::proto::work_act::Act;
 use crate::proto::{UpdateTaskRequest, WorkAnswer};
 use crate::retry::{CallPolicy, NodeClient, jittered};
 use crate::worker::MAX_CLAIMED;
+use crate::{Error, Task};
 
 /// How long a claim waits at the server before it is sent again.
 const CLAIM_WAIT: Duration = Duration::from_secs(20);
@@ -83,6 +83,7 @@ impl Session {
 
     pub(super) async fn send_as_call(
         &self,
+        task: &Task,
         act: Act,
         within: Duration,
     ) -> Result<WorkAnswer, Error> {
@@ -97,6 +98,9 @@ impl Session {
                     .nodes
                     .call(&call, request, NodeClient::extend_task)
                     .await?;
+                if let limit_s @ 1.. = response.message.exceeded_time_limit {
+                    self.state().lose((task.uuid, task.attempt), limit_s);
+                }
                 let task = response.message.task.ok_or(Error::NotFound)?;
                 (answer.is_canceling, answer.is_reserved) = (task.is_canceling, task.is_reserved);
             }

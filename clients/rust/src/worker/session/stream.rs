@@ -227,7 +227,7 @@ impl Session {
         state.takes_further_tasks |= response.takes_further_tasks;
         for lease in response.lost {
             let uuid = Uuid::try_parse(&lease.uuid).unwrap_or_default();
-            state.lose((uuid, lease.attempt));
+            state.lose((uuid, lease.attempt), lease.exceeded_time_limit);
         }
 
         let mut failure = None;
