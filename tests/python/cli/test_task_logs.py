@@ -111,6 +111,35 @@ def test_without_the_option_stdout_is_inherited_and_a_time_limit_reports_stderr(
     assert re.search(r"claimed +1 +w1", shop.text("task", "logs", uuid))
 
 
+def test_queues_time_limit_is_named_counted_and_reports_stderr(shop: Shop) -> None:
+    shop.wait_for_version(10).call("SetQueue", queue="q", timeLimit=1)
+    uuid = shop.submit("q", maxAttempts=1)
+    with shop.worker("--logs failed", f"echo connecting >&2; {HANG}") as worker:
+        until(lambda: "errorDetails" in shop.ended(uuid, "dead"), "the details")
+        stop(worker)
+    cause = "the attempt exceeded its queue's time limit of 1s"
+    assert shop.ended(uuid, "dead")["errorDetails"]["stackTrace"] == "connecting"
+    assert shop.shown(uuid, cause)[1:] == ["connecting", f"corndogs: attempt 1 failed: {cause}"]
+    printed = shop.read("worker.err")
+    assert cause in printed and "0 completed, 1 failed" in printed and not re.search("lease|not recorded", printed)
+
+
+def test_progress_bar_displaces_neither_an_earlier_line_nor_the_cause_in_an_error(shop: Shop) -> None:
+    uuid = shop.submit("q", maxAttempts=1)
+    bar = r"seq -f 'frame=%g fps=25 q=28.0 size=1024kB bitrate=838.9kbits/s' 9000 | tr '\n' '\r'"
+    script = f"exec >&2; seq -f 'libavcodec %g' 40; {bar}; echo; echo 'Conversion failed!'; exit 1"
+    with shop.worker("", script):
+        error = shop.ended(uuid, "dead")["task"]["lastError"]
+    assert "libavcodec 40\nframe=9000 " in error and error.endswith("Conversion failed!")
+    assert shop.call("GetTaskHistory", uuid=uuid)["transitions"][-1]["error"].startswith("Conversion failed!\n")
+
+
+def test_long_line_keeps_its_end(shop: Shop) -> None:
+    uuid = shop.submit("q")
+    with shop.worker("--logs all", "printf '%09000d FinalError\\nnext\\n' 0"):
+        assert shop.shown(uuid, "next")[1:] == [f"{'0' * 4000} [truncated] {'0' * 989} FinalError", "next"]
+
+
 def test_last_words_survive_sigkill_of_the_program_and_of_the_worker(shop: Shop) -> None:
     killed = shop.submit("q", maxAttempts=1, payload="echo unrelated >&2; kill -9 $$")
     with shop.worker("--logs failed", 'printf "last words"; eval "$(cat)"') as worker:

@@ -1,7 +1,6 @@
 //! The worker's leases and unacknowledged operations, which outlive a broken connection.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use corndogs_console::rpc_error::format_status;
 use tokio::sync::oneshot;
 use tonic::{Code, Status};
 
-use super::handler::{Interrupt, log};
+use super::handler::{Interrupt, log, overrun_message};
 use super::logs::{SharedLog, TaskLogs};
 use super::rejections::{amend, is_postponed, is_superseded};
 use super::reports::{self, RECEIPT_DELAY, report};
@@ -39,7 +38,9 @@ struct Lease {
     task: Rc<Task>,
     state: State,
     /// Dropping it interrupts the handler.
-    interrupt: Option<oneshot::Sender<Infallible>>,
+    interrupt: Option<oneshot::Sender<Duration>>,
+    /// Whether the server has failed the attempt at its queue's time limit.
+    has_overrun: bool,
     expires_at: Duration,
     /// Whether the lease has run out on this process's clock since the handler began.
     has_expired: bool,
@@ -107,6 +108,7 @@ impl Leases {
             task: Rc::new(task),
             state,
             interrupt: None,
+            has_overrun: false,
             expires_at: now + self.duration,
             has_expired: false,
             heartbeat_at,
@@ -161,7 +163,7 @@ impl Leases {
         }
         let is_done = task.reports_handler && has_succeeded;
         match self.held.get_mut(&key(task)) {
-            Some(lease) if lease.state != State::Lost || is_done => {
+            Some(lease) if lease.state != State::Lost || is_done || lease.has_overrun => {
                 lease.state = State::Reporting;
                 reports::attach(&mut act, report(task, HandlerState::Ended, lease.began_at));
                 self.queue(task.clone(), act, Duration::ZERO);
@@ -195,6 +197,24 @@ impl Leases {
     pub fn interrupt_all(&mut self) {
         for lease in self.held.values_mut() {
             lease.interrupt = None;
+        }
+    }
+
+    /// Counts an attempt that the server has failed at its queue's time limit, and interrupts its handler.
+    pub fn time_out(&mut self, key: &(String, i64), limit: Duration) {
+        let lease = self.held.get_mut(key);
+        let Some(lease) = lease.filter(|lease| lease.began_at.is_some() && !lease.has_overrun)
+        else {
+            return;
+        };
+        lease.has_overrun = true;
+        self.failed += 1;
+        log(&lease.task, &overrun_message(limit));
+        if let Some(interrupt) = lease.interrupt.take() {
+            _ = interrupt.send(limit);
+        }
+        if lease.state == State::Running {
+            lease.state = State::Lost;
         }
     }
 
@@ -290,6 +310,10 @@ impl Leases {
         };
         let (task, code) = (operation.task, Code::from(answer.code));
         let error = || format_status(&Status::new(code, answer.message.as_str()));
+        let has_overrun = self
+            .held
+            .get(&key(&task))
+            .is_some_and(|lease| lease.has_overrun);
         match (code, operation.act) {
             (_, act) if is_postponed(answer) => return self.queue(task, act, now + RESEND_DELAY),
             (_, Act::Extend(extend)) if extend.only_handler => return,
@@ -299,6 +323,7 @@ impl Leases {
                 }
                 return self.renew(&task, (operation.send_at, now), answer.is_reserved);
             }
+            _ if has_overrun && (code == Code::Ok || is_superseded(answer)) => {}
             (Code::Ok, act @ (Act::Complete(_) | Act::Update(_))) => {
                 match act {
                     Act::Update(_) => self.moved += 1,

@@ -12,6 +12,7 @@ pub mod stderr;
 mod streams;
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_control;
@@ -22,8 +23,9 @@ use crate::cli::flags::task_ref::TaskRef;
 use crate::proto::v1alpha1::work_act::Act;
 use crate::proto::v1alpha1::{FailTaskRequest, ReleaseTaskRequest, RetryBackoff, Task};
 
-/// Resolves when an attempt must end early, because of a lost lease or a forced shutdown.
-pub type Interrupt = oneshot::Receiver<Infallible>;
+/// Resolves when an attempt must end early: with the queue's time limit if it has exceeded that, or with an error after
+/// another loss of its lease or a forced shutdown.
+pub type Interrupt = oneshot::Receiver<Duration>;
 
 pub trait Handler {
     /// Runs one attempt, and returns the operation that reports its outcome.
@@ -48,6 +50,10 @@ pub fn failure(task: &Task, message: String) -> FailTaskRequest {
         fallback_backoff: Some(RetryBackoff::default()),
         ..TaskRef::from(task).into()
     }
+}
+
+pub fn overrun_message(limit: Duration) -> String {
+    format!("the attempt exceeded its queue's time limit of {limit:?}")
 }
 
 /// Makes the task dead, because a retry would repeat finished work and fail in the same way.

@@ -25,7 +25,9 @@ use super::guard::GuardHandle;
 use super::orphans::{HandlerPids, RunningHandler};
 use super::report::{self, ReportDir, ReportFile};
 use super::route::{NextState, Route};
-use super::{Handler, Interrupt, failure, log, permanent_failure, release, stderr, streams};
+use super::{
+    Handler, Interrupt, failure, log, overrun_message, permanent_failure, release, stderr, streams,
+};
 use crate::cli::commands::work::logs::{SharedLog, TaskLogs};
 use crate::cli::connection::address::ADDRESS_ENV_VAR;
 use crate::cli::flags::task_ref::TaskRef;
@@ -33,7 +35,9 @@ use crate::cli::flags::trace_context;
 use crate::cli::output::time_format::rfc3339;
 use crate::output::STDOUT;
 use crate::proto::v1alpha1::work_act::Act;
-use crate::proto::v1alpha1::{CompleteTaskRequest, FailTaskRequest, ReleaseTaskRequest, Task};
+use crate::proto::v1alpha1::{
+    CompleteTaskRequest, ErrorDetails, FailTaskRequest, ReleaseTaskRequest, Task,
+};
 
 /// How long to wait for EOF on stderr after the program has exited, because another process may keep it open.
 const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -74,6 +78,7 @@ impl Handler for Program {
     async fn run(&self, task: &Task, interrupt: Interrupt) -> Result<Act, CommandError> {
         self.next_state.check_task(task)?;
         let mut process = self.spawn(task).map_err(|error| self.spawn_error(&error))?;
+        let mut error_details = None;
         let (cause, stderr) = tokio::select! {
             biased;
             ended = process.wait() => match ended {
@@ -95,7 +100,17 @@ impl Handler for Program {
                 let message = stderr::cause_with_tail(&cause, &process.said.lock());
                 (cause, message)
             }
-            _ = interrupt => {
+            limit = interrupt => if let Ok(limit) = limit {
+                process.terminate(self.grace).await;
+                process.drain_stderr().await;
+                // The server has stored its own message, and adds only these details.
+                error_details = Some(ErrorDetails {
+                    error_type: "time limit".into(),
+                    stack_trace: stderr::failure_message(&process.said.lock()),
+                    ..ErrorDetails::default()
+                });
+                (overrun_message(limit), String::new())
+            } else {
                 // A worker that was paused can notice the end of the lease before that of the program.
                 if let Ok(Some(_)) = process.child.try_wait() && process.wait().await.is_ok_and(|status| status.success()) {
                     return Ok(process.success(task, &self.next_state).await);
@@ -115,6 +130,7 @@ impl Handler for Program {
             used: report.used,
             pause_limits: report.pause_limits,
             not_tried: report.not_tried,
+            error_details,
             ..failure(task, if stderr.is_empty() { cause } else { stderr })
         }))
     }

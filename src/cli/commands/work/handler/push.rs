@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::breaker::Breaker;
 use super::route::NextState;
-use super::{Handler, Interrupt, failure, log, release};
+use super::{Handler, Interrupt, failure, log, overrun_message, release};
 use crate::cli::flags::task_ref::TaskRef;
 use crate::clock;
 use crate::proto::v1alpha1::work_act::Act;
@@ -46,7 +46,10 @@ impl Handler for Push {
         self.next_state.check_task(task)?;
         let delivery = tokio::select! {
             delivery = self.endpoint.deliver(task) => delivery,
-            _ = interrupt => return Ok(Act::Release(release(task, true))),
+            limit = interrupt => match limit {
+                Ok(limit) => Delivery::Failed { message: overrun_message(limit), status: None },
+                Err(_) => return Ok(Act::Release(release(task, true))),
+            },
         };
         self.update_health(task, &delivery);
         Ok(self.outcome(task, delivery))

@@ -11,6 +11,8 @@ use crate::output::STDERR;
 
 /// The longest failure message that the server accepts.
 const MAX_MESSAGE_BYTES: usize = 1024;
+/// The start of a failure message that a task's history keeps.
+const HISTORY_BYTES: usize = 200;
 /// The size of the tail that is kept: enough for a deep stack trace with the message above it.
 const TAIL_BYTES: usize = 128 << 10;
 /// The number of lines kept at each end of a stack trace that is too long.
@@ -27,7 +29,8 @@ pub async fn forward_and_capture(
         let mut said = said.lock();
         said.extend_from_slice(piece);
         if said.len() > 2 * TAIL_BYTES {
-            said.drain(..TAIL_BYTES);
+            let kept = last_redraws(&said);
+            *said = kept[kept.len().saturating_sub(TAIL_BYTES)..].to_vec();
         }
     };
     if let Some(stderr) = stderr {
@@ -38,7 +41,7 @@ pub async fn forward_and_capture(
 /// Returns `cause`, followed by as much of the tail of stderr as a task can store.
 pub fn cause_with_tail(cause: &str, said: &[u8]) -> String {
     let prefix = format!("{cause}; end of stderr:\n");
-    match tail(said, MAX_MESSAGE_BYTES - prefix.len()).as_str() {
+    match summary(said, prefix.len()).as_str() {
         "" => cause.to_owned(),
         tail => prefix + tail,
     }
@@ -47,12 +50,41 @@ pub fn cause_with_tail(cause: &str, said: &[u8]) -> String {
 /// Returns the tail of stderr, truncated to the length that a task can store. The middle of a stack trace is removed
 /// first, because some languages print the message above the frames, and others below.
 pub fn failure_message(said: &[u8]) -> String {
-    tail(said, MAX_MESSAGE_BYTES)
+    summary(said, 0)
 }
 
-fn tail(said: &[u8], max_bytes: usize) -> String {
-    let said = String::from_utf8_lossy(said);
-    let said = said.trim();
+/// Reduces each line that carriage returns redraw to its last version, which keeps its leading carriage return.
+fn last_redraws(said: &[u8]) -> Vec<u8> {
+    let mut kept = Vec::new();
+    for line in said.split_inclusive(|byte| *byte == b'\n') {
+        let start = memchr::memrchr(b'\r', line.trim_ascii_end());
+        kept.extend_from_slice(&line[start.unwrap_or(0)..]);
+    }
+    kept
+}
+
+/// A program that shows progress reports its error last, so that line also leads a message that the history would cut.
+fn summary(said: &[u8], prefix_bytes: usize) -> String {
+    let said = last_redraws(said);
+    let said = String::from_utf8_lossy(&said);
+    let is_redrawn = |line: &str| line.starts_with('\r') && !line.trim().is_empty();
+    let shows_progress = said.lines().any(is_redrawn);
+    let said = said.trim().replace("\n\r", "\n");
+    let is_cut = prefix_bytes + said.len() > HISTORY_BYTES;
+    let is_unindented = |line: &&str| line.starts_with(|c: char| !c.is_whitespace());
+    let headline = said.lines().skip(1).filter(is_unindented).last();
+    let headline = headline.filter(|_| shows_progress && is_cut);
+    let headline = headline.map_or_else(String::new, |line| {
+        format!(
+            "{}\n...\n",
+            &line[..line.floor_char_boundary(HISTORY_BYTES)]
+        )
+    });
+    let max_bytes = MAX_MESSAGE_BYTES - prefix_bytes - headline.len();
+    headline + &tail(&said, max_bytes)
+}
+
+fn tail(said: &str, max_bytes: usize) -> String {
     if said.len() <= max_bytes {
         return said.to_owned();
     }
@@ -94,6 +126,12 @@ mod tests {
             "{told}"
         );
         assert!(told.ends_with("step499(Job.java:1)\nat the end"), "{told}");
+    }
+
+    #[test]
+    fn progress_bar_is_reduced_to_its_last_update() {
+        let said = b"start\r\n\r1%\r2%\r\nframe=1\rframe=2\rno space\n";
+        assert_eq!(failure_message(said), "start\r\n2%\r\nno space");
     }
 
     #[test]

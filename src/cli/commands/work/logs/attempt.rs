@@ -16,7 +16,7 @@ use crate::proto::v1alpha1::{Task, TaskLogWrite};
 
 const ENV_VAR: &str = "CORNDOGS_TASK_LOGS";
 const MAX_UNSENT_BYTES: usize = 8 << 20;
-/// Bounds the logs that consist only of a gap.
+/// Bounds the closed logs that consist only of a gap.
 const MAX_LOGS: usize = 20_000;
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, ValueEnum)]
@@ -139,9 +139,10 @@ impl TaskLogs {
     /// Forgets closed logs that have been sent, and drops unsent text above the limit.
     pub fn trim(&self) {
         let mut held = self.held.borrow_mut();
-        held.retain(|log| Arc::strong_count(log) > 1 || log.lock().has_writes());
-        let surplus = held.len().saturating_sub(MAX_LOGS);
-        held.drain(..surplus);
+        let is_open = |log: &SharedLog| Arc::strong_count(log) > 1;
+        held.retain(|log| is_open(log) || log.lock().has_writes());
+        let mut surplus = 0..held.len().saturating_sub(MAX_LOGS);
+        held.retain(|log| is_open(log) || surplus.next().is_none());
 
         let mut unsent: usize = held.iter().map(|log| log.lock().pages.unsent_bytes()).sum();
         let successful = held
@@ -176,6 +177,20 @@ mod tests {
             let writes = log.lock().writes();
             assert_eq!(Vec::from_iter(writes.iter().map(|w| w.discard)), discards);
         }
+    }
+
+    #[test]
+    fn full_buffer_keeps_a_running_attempt() {
+        let logs = TaskLogs::new(LogMode::All);
+        let running = logs.open(&Task::default()).unwrap();
+        for _ in 0..MAX_LOGS {
+            let closed = SharedLog::default();
+            closed.lock().pages.drop_text();
+            logs.held.borrow_mut().push(closed);
+        }
+        logs.trim();
+        let held = logs.held.borrow();
+        assert!(held.len() == MAX_LOGS && Arc::ptr_eq(&held[0], &running));
     }
 
     #[test]

@@ -6,8 +6,12 @@ use std::time::Duration;
 use super::pages::{PAGE_BYTES, Pages};
 use crate::cli::output::time_format::rfc3339;
 
-/// Leaves space on the page for the timestamp and the truncation mark.
-const MAX_LINE_BYTES: usize = PAGE_BYTES - 96;
+/// The start of a long line that is kept. It leaves space on the page for the timestamp and the truncation mark.
+const HEAD_BYTES: usize = PAGE_BYTES - 96;
+/// The end of a long line that is kept, which often names the final error.
+const TAIL_BYTES: usize = 1000;
+/// Buffered beyond each of the two, so that no character is cut in either.
+const MARGIN_BYTES: usize = 4;
 /// How long an unterminated line waits for its end. A progress bar is sampled at this interval.
 const UNTERMINATED_DELAY: Duration = Duration::from_millis(500);
 
@@ -16,7 +20,6 @@ const UNTERMINATED_DELAY: Duration = Duration::from_millis(500);
 pub struct Lines {
     stamp: String,
     text: Vec<u8>,
-    is_truncated: bool,
     /// After a carriage return, further text replaces the line, as on a terminal.
     has_returned: bool,
     /// Whether the line was flushed, so that its newline adds no empty line.
@@ -53,17 +56,17 @@ impl Lines {
     fn extend(&mut self, text: &[u8]) {
         if !text.is_empty() && take(&mut self.has_returned) {
             self.text.clear();
-            self.is_truncated = false;
         }
-        let kept = text.len().min(MAX_LINE_BYTES - self.text.len());
-        self.text.extend_from_slice(&text[..kept]);
-        self.is_truncated |= kept < text.len();
+        self.text.extend_from_slice(text);
+        let tail = self.text.len().saturating_sub(TAIL_BYTES + MARGIN_BYTES);
+        if tail > HEAD_BYTES + MARGIN_BYTES {
+            self.text.drain(HEAD_BYTES + MARGIN_BYTES..tail);
+        }
     }
 
     /// Logs the unterminated line, except for a character whose remaining bytes may follow.
     pub fn flush(&mut self, pages: &mut Pages) {
         let last = self.text.utf8_chunks().last();
-        let last = last.filter(|_| !self.is_truncated);
         let incomplete = last.map_or(0, |chunk| chunk.invalid().len());
         let rest = self.text.split_off(self.text.len() - incomplete);
         self.finish(pages);
@@ -78,12 +81,17 @@ impl Lines {
 
     fn emit(&mut self, pages: &mut Pages) {
         let text = String::from_utf8_lossy(&self.text);
-        let end = text.floor_char_boundary(MAX_LINE_BYTES);
-        let ending = match take(&mut self.is_truncated) || end < text.len() {
-            true => " [truncated]\n",
-            false => "\n",
+        let (head, rest) = text.split_at(text.floor_char_boundary(HEAD_BYTES));
+        let tail = &rest[rest.ceil_char_boundary(rest.len().saturating_sub(TAIL_BYTES))..];
+        let ending = match rest.len() {
+            0 => "\n",
+            1..=TAIL_BYTES => "",
+            _ => " [truncated] ",
         };
-        pages.push(&[self.stamp.as_str(), &text[..end], ending].concat());
+        pages.push(&[self.stamp.as_str(), head, ending].concat());
+        if !tail.is_empty() {
+            pages.push(&[tail, "\n"].concat());
+        }
         self.text.clear();
         self.flush_at = None;
     }
@@ -103,9 +111,9 @@ mod tests {
         lines.finish(&mut pages);
         let writes = pages.writes(&TaskLogWrite::default());
         assert!(writes.iter().all(|write| write.text.len() <= PAGE_BYTES));
-        let lines = writes.iter().flat_map(|write| write.text.lines());
+        let whole: String = writes.into_iter().map(|write| write.text).collect();
         let text = |line: &str| line.replace("1970-01-01T00:00:00.000Z ", "");
-        lines.map(text).collect()
+        whole.lines().map(text).collect()
     }
 
     #[test]
@@ -123,9 +131,11 @@ mod tests {
     }
 
     #[test]
-    fn long_lines_are_truncated_with_a_mark() {
-        let lines = logged(&[(0, &[b'x'; 9000]), (0, b"\n"), (0, &[0xff; 3000])]);
-        assert_eq!(lines.len(), 2);
-        assert!(lines.iter().all(|line| line.ends_with(" [truncated]")));
+    fn long_line_keeps_its_start_and_its_end() {
+        let euros = |count| "€".repeat(count);
+        let lines = logged(&[(0, euros(3000).as_bytes()), (0, b"end\n")]);
+        assert_eq!(lines, [euros(1333) + " [truncated] " + &euros(332) + "end"]);
+        assert_eq!(logged(&[(0, &[b'x'; 5000])]), ["x".repeat(5000)]);
+        assert!(logged(&[(0, &[0xff; 3000])])[0].contains(" [truncated] "));
     }
 }

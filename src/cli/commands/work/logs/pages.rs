@@ -18,7 +18,7 @@ struct Page {
 pub struct Pages(Vec<Page>);
 
 impl Pages {
-    /// Appends a line that fits on a page.
+    /// Appends a line, or a part of one, that fits on a page.
     pub fn push(&mut self, line: &str) {
         let is_full = |page: &Page| page.text.len() + line.len() > PAGE_BYTES;
         if self.0.last().is_none_or(is_full) {

@@ -16,7 +16,9 @@ use crate::cli::commands::work::legacy;
 use crate::cli::connection::client::{ClientFlags, ServiceClient, TaskService};
 use crate::clock;
 use crate::proto::v1alpha1::work_act::Act;
-use crate::proto::v1alpha1::{GetNextTasksRequest, WorkAnswer, WorkRequest, WorkResponse};
+use crate::proto::v1alpha1::{
+    GetNextTasksRequest, WorkAnswer, WorkLease, WorkRequest, WorkResponse,
+};
 
 /// How long a claim waits at the server before it is sent again.
 pub const CLAIM_WAIT: Duration = Duration::from_secs(20);
@@ -96,7 +98,8 @@ impl Client {
             id,
             ..WorkAnswer::default()
         };
-        match self.call_operation(act).await {
+        let mut lost = Vec::new();
+        match self.call_operation(act, &mut lost).await {
             Ok(Some(found)) => (answer.is_reserved, answer.warnings) = found,
             Ok(None) => {
                 (answer.code, answer.message) = (Code::NotFound.into(), "no matching task".into())
@@ -109,6 +112,7 @@ impl Client {
         }
         Ok(WorkResponse {
             answers: vec![answer],
+            lost,
             ..WorkResponse::default()
         })
     }
@@ -122,7 +126,11 @@ impl Client {
     }
 
     /// Returns whether the task is still reserved, and the server's warnings, or `None` if no task matched.
-    async fn call_operation(self, act: Act) -> Result<Option<(bool, Vec<String>)>, Status> {
+    async fn call_operation(
+        self,
+        act: Act,
+        lost: &mut Vec<WorkLease>,
+    ) -> Result<Option<(bool, Vec<String>)>, Status> {
         let (task, warnings) = match act {
             Act::Complete(act) => {
                 let response = self.call(act, TaskService::complete_task).await?;
@@ -136,7 +144,18 @@ impl Client {
                 let response = self.call(act, TaskService::release_task).await?;
                 (response.task, response.warnings)
             }
-            Act::Extend(act) => (self.call(act, TaskService::extend_task).await?.task, vec![]),
+            Act::Extend(act) => {
+                let (uuid, attempt) = (act.uuid.clone(), act.attempt);
+                let response = self.call(act, TaskService::extend_task).await?;
+                if let exceeded_time_limit @ 1.. = response.exceeded_time_limit {
+                    lost.push(WorkLease {
+                        uuid,
+                        attempt,
+                        exceeded_time_limit,
+                    });
+                }
+                (response.task, vec![])
+            }
             Act::Update(act) => (self.call(act, TaskService::update_task).await?.task, vec![]),
             _ => return Err(Status::internal("unexpected worker operation")),
         };

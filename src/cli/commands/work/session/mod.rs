@@ -228,7 +228,11 @@ impl Session {
             else => pending().await,
         };
         for lost in response.lost {
-            leases.lose(&(lost.uuid, lost.attempt));
+            let key = (lost.uuid, lost.attempt);
+            if let Ok(seconds @ 1..) = lost.exceeded_time_limit.try_into() {
+                leases.time_out(&key, Duration::from_secs(seconds));
+            }
+            leases.lose(&key);
         }
 
         let mut result = Ok(());
