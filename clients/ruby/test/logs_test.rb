@@ -43,7 +43,7 @@ class LogsTest < SidekiqTest
   def lines(jid, last)
     deadline = Corndogs::Sidekiq::Clock.now + PATIENCE
     sleep 0.05 until (text = stored(uuid(jid))).include?(last) || Corndogs::Sidekiq::Clock.now > deadline
-    text.scan(/^(?:\S+Z )?((?:[A-Z]+ )?> .*)$/).flatten
+    text.scan(/^(?:\S+Z )?((?:[A-Z]+ )?(?:\[.*\] )?> .*)$/).flatten
   end
 
   def stored(uuid) = call("ReadTaskLogs", uuid:).fetch("segments", []).map { _1["text"] }.join
@@ -59,7 +59,7 @@ class LogsTest < SidekiqTest
       @broadcast << "> unterminated"
       raise IOError
     end
-    expected = ["INFO > repeated", "INFO > repeated", "WARN > nested", "DEBUG > only for Rails", "ERROR > tagged",
+    expected = ["INFO > repeated", "INFO > repeated", "WARN > nested", "DEBUG > only for Rails", "ERROR [tag] > tagged",
                 "> invalid \uFFFD", "> unterminated"]
     assert_equal expected, lines(jid, "unterminated")
     await(jid, "retrying")
@@ -70,13 +70,32 @@ class LogsTest < SidekiqTest
     jid = Retried.perform_later.provider_job_id
     work
     await(jid, "retrying")
-    assert_equal ["INFO > from Active Job"], lines(jid, "done")
+    assert_match(/\AINFO \[ActiveJob\] \[LogsTest::Retried\] \[\S+\] > from Active Job\z/, lines(jid, "done").join("\n"))
   end
 
   def test_one_redacting_formatter_in_a_broadcast_keeps_a_secret_out
     Sidekiq.logger.formatter = ->(*, message) { "#{message.to_s.gsub("hunter2", "[FILTERED]")}\n" }
     jid = start { @broadcast.info("> password hunter2") && raise(IOError) }
     assert_equal ["INFO > password [FILTERED]"], lines(jid, "password")
+  end
+
+  def test_the_fields_that_a_formatter_adds_are_stored
+    jid = start do
+      [Sidekiq::Logger::Formatters::Pretty, Sidekiq::Logger::Formatters::JSON, Logger::Formatter].each do |formatter|
+        Sidekiq.logger.formatter = formatter.new
+        Sidekiq::Context.with(status: "ERROR") { Sidekiq.logger.add(Logger::WARN, "declined", "shop") }
+      end
+      Sidekiq.logger.info("> last") && raise(IOError)
+    end
+    lines(jid, "last")
+    pretty, json, plain = stored(uuid(jid)).scan(/^\S+Z WARN (.*declined.*)$/).flatten
+    assert_match(/\Astatus=ERROR:? declined\z/, pretty)
+    assert_equal ["ERROR", "shop: declined"], [JSON.parse(json).dig("ctx", "status"), plain]
+  end
+
+  def test_a_long_line_keeps_its_end
+    jid = start { Sidekiq.logger.info("> #{"€" * 3000} FinalError") && raise(IOError) }
+    assert_match(/\AINFO > €{1334,} \[truncated\] €{290,} FinalError\z/, lines(jid, "truncated").join)
   end
 
   def test_a_job_that_returns_after_its_cancellation_keeps_its_log
@@ -89,11 +108,30 @@ class LogsTest < SidekiqTest
     assert_equal ["INFO > before", "INFO > after"], lines(jid, "after")
   end
 
+  def attempt_log(number, state)
+    Corndogs::Sidekiq::AttemptLog.new(Corndogs::Sidekiq::Task.new("uuid" => number.to_s, "attempt" => 1)).tap do |log|
+      log.state = state
+    end
+  end
+
+  def test_a_log_goes_last_once_it_is_sent_even_if_it_is_rejected
+    failed, running = %i[failed running].map { |state| attempt_log(0, state).tap { _1.append("line\n") } }
+    firsts = Array.new(4) { [failed, running].min_by(&:priority).tap(&:take_writes) }
+    assert_equal %i[failed running failed running], firsts.map(&:state)
+  end
+
+  def test_a_full_buffer_keeps_a_running_attempt
+    buffer = Corndogs::Sidekiq::LogBuffer.new
+    logs = [attempt_log(0, :running), *Array.new(20_000) { attempt_log(_1, :failed) }]
+    logs.each { |log| log.append("line\n") && buffer.update(log) }
+    assert_operator buffer.logs.size, :<, 20_000
+    assert_same logs.first, buffer.logs.first
+  end
+
   def test_a_full_buffer_drops_successful_attempts_first_and_leaves_a_gap
     buffer = Corndogs::Sidekiq::LogBuffer.new
     logs = Array.new(150) do |number|
-      log = Corndogs::Sidekiq::AttemptLog.new(Corndogs::Sidekiq::Task.new("uuid" => number.to_s, "attempt" => 1))
-      log.state = number < 100 ? :failed : :completed
+      log = attempt_log(number, number < 100 ? :failed : :completed)
       16.times { log.append("#{"x" * 4095}\n") }
       log.tap { buffer.update(log) }
     end

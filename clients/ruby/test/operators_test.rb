@@ -74,6 +74,26 @@ class OperatorsTest < SidekiqTest
     await(behind, :completed)
   end
 
+  def test_time_limit_reports_the_stack_of_a_job_that_ignores_it
+    install(lease: 3, logs: :failed)
+    call("SetQueue", queue:, timeLimit: 1)
+    jid = Stubborn.set(corndogs: { max_attempts: 1 }).perform_async
+    tracker = ->(error, context, _) { EVENTS << [error, task(jid)["errorDetails"]] if context.dig(:job, "jid") == jid }
+    Sidekiq.default_configuration.error_handlers << tracker
+    work
+    assert_equal [:started], event
+    error, details = event
+    assert_equal "the attempt exceeded its queue's time limit of 1s", error.message
+    assert_equal error.class.name, details["errorType"]
+    assert_match(/\Aoperators_test.rb in /, details["location"])
+    Stubborn::GATES[jid].close
+    assert_equal details["stackTrace"], await(jid, :dead).dig("errorDetails", "stackTrace")
+    Corndogs::Sidekiq.log_sender.flush
+    assert_includes call("ReadTaskLogs", uuid: uuid(jid), attempt: 1).dig("segments", 0, "text"), "ERROR #{error.message}"
+  ensure
+    Sidekiq.default_configuration.error_handlers.delete(tracker)
+  end
+
   def test_retry_of_a_job_that_outlives_its_lease_occupies_no_thread
     jid = Stubborn.perform_async
     work(concurrency: 2)

@@ -10,9 +10,14 @@ GO = Queue.new
 
 def say(**fields) = EVENTS.write("#{JSON.generate(fields)}\n")
 
+module Masking
+  def call(...) = super.scrub.gsub(/password=\w+/, "password=***")
+end
+
 class Act
   include Sidekiq::Job
-  sidekiq_retry_in { 1 }
+  # The contract expects a task's own limit to apply instead of Sidekiq's 25 retries.
+  sidekiq_retry_in { Corndogs::Sidekiq.current_task.last_attempt? ? :kill : 1 }
 
   def perform(arguments)
     event("begun")
@@ -33,6 +38,15 @@ class Act
   def step_stay(step) = step_wait(step) { GO.pop }
   def step_child(step) = say(event: "child", pid: fork { sleep step["s"] })
   def step_spin(step) = (now + step["s"]).then { |deadline| nil while now < deadline }
+
+  def step_log_record(step)
+    case step["case"]
+    when "suppressed" then logger.debug("hidden")
+    when "masked" then Sidekiq::Context.with(password: "hunter2") { logger.info("signed in") }
+    when "fields" then Sidekiq::Context.with(order: 4711, code: "card_expired") { logger.error("payment declined") }
+    else Sidekiq::Context.with(value: Class.new { def to_s = nil }.new) { logger.info("odd value \xFF") }
+    end
+  end
 
   def step_wait(_)
     GO.pop
@@ -69,5 +83,6 @@ queues = { options["queue"] => 1, **options.fetch("queue_weights", {}) }.flat_ma
 cli = Sidekiq::CLI.instance
 cli.parse(["-r", __FILE__, "-c", options["concurrency"].to_s, "-t", options["grace_s"].to_s, *queues])
 Corndogs::Sidekiq.install(redis: false, lease: options["lease_s"], prefetch: options["prefetch"] == "auto")
+cli.config.logger.formatter.extend(Masking)
 cli.config.on(:startup) { warn "started" }
 cli.run(boot_app: false)

@@ -21,6 +21,9 @@ module Corndogs
     # Death handlers receive this error for a job whose last attempt has lost its worker, or exceeded its queue's time limit.
     class WorkerLost < Error; end
 
+    # Error handlers receive this error, with the job's stack, when an attempt exceeds its queue's time limit.
+    class TimeLimitExceeded < Error; end
+
     # The server or a proxy has rejected a call. A proxy's rejection has no code.
     class Rejected < Error
       TOO_LARGE = "message_too_large"

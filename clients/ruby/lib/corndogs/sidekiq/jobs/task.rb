@@ -49,6 +49,11 @@ module Corndogs
       # Whether the last attempt has lost its worker, and this delivery only serves to report that.
       def exhausted? = @fields["maxAttempts"].to_i.between?(1, failed_attempts) && lease_expired?
 
+      # The queue's time limit in seconds, if that attempt is the latest one to have exceeded it.
+      def exceeded_time_limit(attempt)
+        @fields.dig("overrun", "timeLimit").to_i if @fields.dig("overrun", "attempt").to_i == attempt
+      end
+
       def last_attempt? = @fields["maxAttempts"].to_i.between?(1, failed_attempts + 1)
 
       # Servers before 0.5.0 report this only in the error's text.

@@ -7,7 +7,10 @@ module Corndogs
     class AttemptLog
       PAGE_BYTES = 4096
       NEWEST_PAGES = 15
-      TRUNCATED = " [truncated]\n"
+      TRUNCATED = " [truncated] "
+      # The start and the end of a long line that are kept. The end often names the final error.
+      HEAD_BYTES = PAGE_BYTES - TRUNCATED.bytesize
+      TAIL_BYTES = 900
       RANKS = { failed: 0, running: 1, completed: 2 }.freeze
       Page = Struct.new(:number, :offset, :text, :stored_bytes)
       private_constant :Page
@@ -15,26 +18,29 @@ module Corndogs
       # Every ending except a completion is :failed.
       attr_accessor :state
 
-      # Makes a line valid UTF-8 that fits into a page.
-      def self.line(bytes)
-        line = bytes.byteslice(0, PAGE_BYTES).force_encoding(Encoding::UTF_8).scrub
-        return "#{line}\n" if line.bytesize < PAGE_BYTES
+      # Converts a line to parts of valid UTF-8 that each fit into a page.
+      def self.parts(bytes)
+        line = bytes.force_encoding(Encoding::UTF_8).scrub << "\n"
+        return [line] if line.bytesize <= PAGE_BYTES
 
-        line.byteslice(0, PAGE_BYTES - TRUNCATED.bytesize).scrub("") + TRUNCATED
+        head = line.byteslice(0, HEAD_BYTES).scrub("")
+        return [head, line.byteslice(head.bytesize..)] if line.bytesize <= head.bytesize + TAIL_BYTES
+
+        [head + TRUNCATED, line.byteslice(-TAIL_BYTES..).scrub("")]
       end
 
       def initialize(task)
         @id = { uuid: task.uuid, attempt: task.attempt }
         @pages = [Page.new(0, 0, +"", 0)]
         @state = :running
-        @stored_at = 0.0
+        @sent_at = 0.0
       end
 
       def bytesize = @pages.sum { |page| page.text.bytesize }
       def unsent? = @discarding || @pages.any? { |page| page_unsent?(page) }
 
-      # A log that has just been stored goes last, so that a flood doesn't starve the others.
-      def priority = [RANKS.fetch(state), @stored_at, bytesize]
+      # A log that has just been sent goes last, so that neither a flood nor a rejected log starves the others.
+      def priority = [@sent_at, RANKS.fetch(state), bytesize]
 
       def append(line)
         return if @pages.empty?
@@ -48,7 +54,7 @@ module Corndogs
 
       def discard
         @pages = []
-        @discarding = @sent
+        @discarding = @sent_at.positive?
       end
 
       # Leaves an empty page, whose offset shows readers the gap.
@@ -57,14 +63,13 @@ module Corndogs
       end
 
       def take_writes
+        @sent_at = Clock.now
         return [@id.merge(discard: true)] if @discarding
 
-        @sent = true
         @pages.select { page_unsent?(_1) }.map { @id.merge(page: _1.number, offset: _1.offset, text: _1.text.dup) }
       end
 
       def confirm(write)
-        @stored_at = Clock.now
         @discarding = false if write[:discard]
         @pages.find { |page| page.number == write[:page] }&.stored_bytes = write[:text]&.bytesize
         @pages = @pages.select { |page| page_unsent?(page) || page.equal?(@pages.last) }

@@ -34,10 +34,12 @@ module Corndogs
       def evict
         logs.partition { |log| log.state == :completed }.flatten.each do |log|
           crowded = @sizes.size > MAX_LOGS * 7 / 8
-          break unless crowded || @bytes > MAX_BYTES * 7 / 8
+          oversized = @bytes > MAX_BYTES * 7 / 8
+          break unless crowded || oversized
+          next if log.state == :running && !oversized
 
           log.drop_text
-          crowded ? remove(log) : resize(log)
+          crowded && log.state != :running ? remove(log) : resize(log)
         end
       end
     end

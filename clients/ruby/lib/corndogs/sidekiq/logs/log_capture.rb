@@ -7,7 +7,12 @@ module Corndogs
     # Copies the records of Sidekiq's and Rails' loggers to the log of the job that their thread is running.
     module LogCapture
       Record = Struct.new(:level, :text, :rewritten)
-      private_constant :Record
+      # The words with which the standard formatters give the time, level, process and job. The task's page shows those anyway.
+      PREAMBLE = /(?<!\S)(?:(?:
+        (?:[ptj]id|class)=\S+ | \[?\d{4}-\d\d-\d\dT\S+ | \#\d+\] | [A-Z], | -- | : |
+        (?:\e\[[\d;]+m|DEBUG|INFO|WARN|ERROR|FATAL|ANY)+:?
+      )\ +)+/x
+      private_constant :Record, :PREAMBLE
 
       class << self
         # Runs before each job, because applications replace their loggers at any time.
@@ -26,7 +31,7 @@ module Corndogs
           begin
             collect(records = [], &)
           ensure
-            record = records.find(&:rewritten) || records.first
+            record = records.find(&:rewritten) || records.max_by { |each| each.text.bytesize }
             Sidekiq.log_sender.write(log, record.level, record.text) if record
           end
         end
@@ -39,16 +44,23 @@ module Corndogs
           Thread.current[:corndogs_records] = outer
         end
 
-        # Formatters are where Ruby programs redact secrets, so the bare message is used only if the output contains it.
+        # Formatters are where Ruby programs redact secrets and add fields, so only their output is stored.
         def note(level, message, output)
           records = Thread.current[:corndogs_records]
           return unless records && output.is_a?(String) && !output.empty?
 
-          intact = message.is_a?(String) && output.b.include?(message.b)
-          records << Record.new(level, intact ? message : output, !intact)
+          output = output.b
+          message = message.is_a?(String) && message.b
+          records << Record.new(level, message ? condense(output, message) : output, !(message && output.include?(message)))
         end
 
         private
+
+        def condense(output, message)
+          return output unless output.end_with?(ending = "#{message}\n")
+
+          output.delete_suffix(ending).gsub(PREAMBLE, "") << ending
+        end
 
         def extend_logger(logger)
           broadcast = logger.respond_to?(:broadcasts)

@@ -37,9 +37,9 @@ module Corndogs
       def write(log, level, text)
         prefix = "#{Time.at(Clock.wall).utc.strftime("%FT%T.%LZ")} #{"#{level} " if level}".b
         (text.empty? ? "\n" : text.b).each_line(chomp: true) do |bytes|
-          line = AttemptLog.line(prefix + bytes.byteslice(0, AttemptLog::PAGE_BYTES))
+          parts = AttemptLog.parts(prefix + bytes)
           prefix = ""
-          change(log) { log.append(line) }
+          change(log) { parts.each { |part| log.append(part) } }
         end
       rescue ThreadError
         # Signal handlers and finalizers cannot take the lock.

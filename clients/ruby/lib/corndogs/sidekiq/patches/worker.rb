@@ -44,7 +44,7 @@ module Corndogs
           return super unless Work.current&.task&.exhausted?
 
           error = WorkerLost.new("the job has no attempts left: #{Work.current.task.last_error}")
-          error.set_backtrace(caller)
+          error.set_backtrace(Losses.hung_stack(Work.current.task) || caller)
           job = ::Sidekiq.load_json(json).update("error_class" => error.class.name, "error_message" => error.message)
           retries_exhausted(instance, job, error)
           raise ::Sidekiq::JobRetry::Handled, cause: error

@@ -10,6 +10,8 @@ module Corndogs
       MAX_HOLD = 600
 
       attr_reader :task, :received_at, :log
+      # The error of a job that has exceeded its queue's time limit.
+      attr_reader :overrun
       # When the last successful claim or heartbeat was sent, and when the server first rejected a heartbeat.
       attr_accessor :extended_at, :lost_at
 
@@ -22,6 +24,7 @@ module Corndogs
 
       def start
         @started_at = Clock.now
+        @processor = Thread.current
         @log = Sidekiq.log_sender&.open(task)
       end
 
@@ -49,11 +52,22 @@ module Corndogs
       end
 
       # Jobs already expect this exception, at the end of a shutdown's timeout.
-      def revoke
+      def revoke(*message)
         @lock.synchronize do
-          @thread&.raise(::Sidekiq::Shutdown) unless revoked?
+          @thread&.raise(::Sidekiq::Shutdown, *message) unless revoked?
           @revoked = true
         end
+      end
+
+      # Records where the job is, and interrupts it.
+      def time_out(message)
+        error = TimeLimitExceeded.new(message)
+        stack = @processor&.backtrace
+        error.set_backtrace(stack) if running?
+        @overrun = error
+        Sidekiq.log_sender.write(log, "ERROR", message) if log
+        finish_log(completed: false)
+        revoke(message)
       end
 
       private

@@ -100,7 +100,7 @@ module Corndogs
       def heartbeat(lease)
         return if extend_lease(lease)
 
-        Losses.explain(lease) unless lease.stopped? || lease.revoked?
+        Losses.explain(lease, @capabilities.to_a) unless lease.stopped? || lease.revoked?
         warn_abandoned(lease) if lease.abandoned?
         sleep @interval
       end

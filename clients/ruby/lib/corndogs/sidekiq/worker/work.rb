@@ -54,6 +54,7 @@ module Corndogs
       private
 
       def conclude
+        return @outcomes.back_off(@lease, @lease.overrun) if @lease.overrun
         return @outcomes.release(@lease) if @abandoned || @lease.revoked?
         return conclude_unacknowledged unless @acknowledged
 
