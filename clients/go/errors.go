@@ -56,8 +56,9 @@ var (
 	// ErrStopped means that the worker is shutting down and its grace period has expired. The task is released,
 	// unless the handler succeeds without having checked its context. [Step] also returns it during the grace period.
 	ErrStopped = steps.ErrStopped
-	// ErrTimeLimit means that the attempt exceeded its [TimeLimit] and has failed.
-	ErrTimeLimit = errors.New("the attempt exceeded its time limit")
+	// ErrTimeLimit means that the attempt exceeded its [TimeLimit] or its [QueueTimeLimit], and has failed. Use [errors.Is],
+	// because the cause at a queue's limit is an error that matches both ErrTimeLimit and [ErrLeaseLost].
+	ErrTimeLimit = link.ErrTimeLimit
 )
 
 // TaskError describes why a task did not complete. It matches [ErrTaskFailed].

@@ -160,9 +160,20 @@ func (h *handler) withTimeLimit(ctx context.Context, job *Job) (context.Context,
 	return ctx, func() {}
 }
 
+// overran describes an attempt that exceeded its queue's time limit. Only the goroutine of runHandler finds the stack.
+func overran(job *Job) outcome {
+	overrun := job.held.Overrun()
+	ended := failed(job.task, overrun)
+	stack := wire.Truncate(overrun.StackOfChild("runHandler"), maxStackBytes)
+	ended.fail.ErrorDetails = &wire.ErrorDetails{ErrorType: "TimeoutError", StackTrace: stack}
+	return ended
+}
+
 // overrule replaces the outcome of a handler that its steps or its time limit interrupted, even if it returned nil.
 func (h *handler) overrule(job *Job, ended outcome) outcome {
 	switch halt := job.journal.Halted(); {
+	case job.held != nil && hasOverrun(job) && ended.stack == nil:
+		return overran(job)
 	case halt == ErrSuspended, halt == ErrLeaseLost, halt == ErrStopped, errors.As(halt, &steps.Replay{}):
 		return outcome{cause: halt}
 	case errors.As(halt, &steps.Fatal{}):

@@ -120,8 +120,8 @@ func (j *Job) Client() *Client {
 	return j.client
 }
 
-// Logger returns the client's logger, with attributes that identify the task. If that logger uses [NewLogHandler], its
-// records are captured even without the handler's context.
+// Logger returns the client's logger, with attributes that identify the task. If that logger has a slog handler of this
+// package, its records are captured even without the task handler's context.
 func (j *Job) Logger() *slog.Logger {
 	if j.client == nil {
 		return slog.Default()

@@ -7,6 +7,7 @@ import (
 	"log"
 	"log/slog"
 	"path"
+	"reflect"
 	"runtime"
 	"slices"
 	"strings"
@@ -14,15 +15,16 @@ import (
 	"time"
 )
 
-var hasLogHandler atomic.Bool
+var hasLogHandler, hasOpaqueLogHandler atomic.Bool
 
 // NewLogHandler returns a handler that passes all records to next, and copies those that have a task handler's context
 // to that attempt's log, if [TaskLogs] is enabled:
 //
-//	slog.SetDefault(slog.New(corndogs.NewLogHandler(slog.NewJSONHandler(os.Stderr, options), options)))
+//	slog.SetDefault(slog.New(corndogs.NewLogHandler(slog.Default().Handler(), nil)))
 //
-// The copy is made before next sees a record. To keep redaction in effect, pass the options of next, whose ReplaceAttr
-// then applies to the copy too, and put redacting middleware around the returned handler. The options may be nil.
+// The copy is made before next sees a record, so prefer [NewJSONHandler], [NewTextHandler] or [TeeLogs], which store only
+// what is written. The ReplaceAttr of the options applies to the copy. Without one, that of next applies if next is slog's
+// JSON or text handler. What any other handler redacts or drops is stored, so put middleware around the returned handler.
 //
 // If next is slog's built-in handler, add attributes after wrapping it: it is replaced by one with the same format,
 // because it would deadlock inside a default logger.
@@ -34,14 +36,36 @@ func NewLogHandler(next slog.Handler, options *slog.HandlerOptions) slog.Handler
 	}
 	format := recordFormat{unfolds: true}
 	switch next.(type) {
-	case builtinHandler, *slog.TextHandler:
+	case builtinHandler:
+	case *slog.TextHandler:
+		format.adopt(next)
+	case *slog.JSONHandler:
+		format.adopt(next)
+		format.marshals = true
 	default:
 		format.marshals = true
+		hasOpaqueLogHandler.CompareAndSwap(false, options == nil)
 	}
-	if options != nil {
+	if options != nil && options.ReplaceAttr != nil {
 		format.replace = options.ReplaceAttr
 	}
 	return captureHandler{next, format}
+}
+
+// adopt reads the redaction of slog's JSON or text handler, which has no method that returns it.
+func (f *recordFormat) adopt(handler slog.Handler) {
+	// A later version of Go may have other fields.
+	defer func() {
+		if recover() != nil {
+			hasOpaqueLogHandler.Store(true)
+		}
+	}()
+	fields := reflect.ValueOf(handler).Elem()
+	read := func(name string) any {
+		field := fields.FieldByName(name)
+		return reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem().Interface()
+	}
+	f.replace, f.groups = read("opts").(slog.HandlerOptions).ReplaceAttr, read("groups").([]string)
 }
 
 type captureHandler struct {
@@ -51,8 +75,8 @@ type captureHandler struct {
 
 func (h captureHandler) Handle(ctx context.Context, record slog.Record) error {
 	// First, because the program's own output may block.
-	if job, ok := ctx.Value(jobKey{}).(*Job); ok && job.log != nil {
-		job.log.Write(h.format.text(record))
+	if log := logOf(ctx); log != nil {
+		log.Write(h.format.text(record))
 	}
 	return h.Handler.Handle(ctx, record)
 }
@@ -157,10 +181,19 @@ func (f recordFormat) withAttrs(attrs []slog.Attr) recordFormat {
 	return f.withAttrsOf(record)
 }
 
-func marshaled(value slog.Value) slog.Value {
-	_, isMarshaler := value.Any().(json.Marshaler)
-	if _, isError := value.Any().(error); value.Any() == nil || isError && !isMarshaler {
+func marshaled(value slog.Value) (shown slog.Value) {
+	// slog recovers from a value's panic too, but only after ReplaceAttr.
+	defer func() {
+		if cause := recover(); cause != nil {
+			shown = slog.StringValue(fmt.Sprint("!PANIC: ", cause))
+		}
+	}()
+	if value.Any() == nil {
 		return value
+	}
+	_, isMarshaler := value.Any().(json.Marshaler)
+	if err, isError := value.Any().(error); isError && !isMarshaler {
+		return slog.StringValue(err.Error())
 	}
 	encoded, err := json.Marshal(value.Any())
 	if err != nil {
@@ -186,6 +219,7 @@ func (f recordFormat) withAttrsOf(record slog.Record) recordFormat {
 		}
 		if f.replace != nil {
 			attr = f.replace(groups, attr)
+			attr.Value = attr.Value.Resolve()
 		}
 		if f.marshals && attr.Value.Kind() == slog.KindAny {
 			attr.Value = marshaled(attr.Value)

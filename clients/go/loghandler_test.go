@@ -1,6 +1,8 @@
 package corndogs
 
 import (
+	"fmt"
+	"io"
 	"log"
 	"log/slog"
 	"os"
@@ -55,6 +57,19 @@ func TestEnabledCaptureWithoutLogHandlerWarnsAndInvalidModeFails(t *testing.T) {
 	}
 }
 
+func TestWrappingAnUnknownHandlerWithoutItsOptionsWarns(t *testing.T) {
+	t.Cleanup(func() { hasOpaqueLogHandler.Store(false) })
+	for _, options := range []*slog.HandlerOptions{{}, nil} {
+		var out strings.Builder
+		logger := slog.New(NewLogHandler(struct{ slog.Handler }{slog.NewTextHandler(&out, nil)}, options))
+		worker := NewWorker(&Client{config: Config{Logger: logger}, warned: &warnings{}}, TaskLogs(LogsAll))
+		worker.handlers = []*handler{{}}
+		if _, err := worker.newLogSender(); err != nil || strings.Contains(out.String(), "redacts") != (options == nil) {
+			t.Errorf("options %v: got %v, %q", options, err, out.String())
+		}
+	}
+}
+
 func TestCopyHidesTheFieldsThatJSONHides(t *testing.T) {
 	user := struct {
 		Name     string
@@ -66,5 +81,39 @@ func TestCopyHidesTheFieldsThatJSONHides(t *testing.T) {
 	got := handler.format.text(record)
 	if strings.Contains(got, "hunter2") || !strings.Contains(got, "ann") || !strings.Contains(got, "does not exist") {
 		t.Fatalf("got %q", got)
+	}
+}
+
+type order struct{ customer *struct{ name string } }
+
+func (o order) MarshalJSON() ([]byte, error) { return []byte(o.customer.name), nil }
+
+type verboseError struct{ error }
+
+func (verboseError) Format(to fmt.State, _ rune) { fmt.Fprint(to, "hunter2") }
+
+func TestCopyShowsValuesAsTheJSONHandlerDoesWithoutPanicking(t *testing.T) {
+	var record slog.Record
+	record.Add("order", order{}, "error", verboseError{os.ErrNotExist})
+	handler := NewLogHandler(slog.NewJSONHandler(io.Discard, nil), nil).WithAttrs([]slog.Attr{slog.Any("with", order{})})
+	got := handler.(captureHandler).format.text(record)
+	if strings.Count(got, "!PANIC") != 2 || !strings.Contains(got, "does not exist") {
+		t.Fatalf("got %q", got)
+	}
+}
+
+func TestCopyUsesTheReplaceAttrOfAStandardHandlerWhoseOptionsWereNotPassed(t *testing.T) {
+	options := &slog.HandlerOptions{ReplaceAttr: func(groups []string, attr slog.Attr) slog.Attr {
+		if len(groups) == 1 {
+			attr.Value = slog.StringValue("***")
+		}
+		return attr
+	}}
+	var record slog.Record
+	record.Add("password", "hunter2")
+	for _, next := range []slog.Handler{slog.NewJSONHandler(io.Discard, options), slog.NewTextHandler(io.Discard, options)} {
+		if got := NewLogHandler(next.WithGroup("db"), nil).(captureHandler).format.text(record); got != "INFO  db.password=***" {
+			t.Errorf("%T: got %q", next, got)
+		}
 	}
 }

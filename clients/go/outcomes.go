@@ -68,7 +68,7 @@ func (r *workerRun) reportUnfinished(job *Job, ended outcome) {
 	job.log.End(false)
 	switch {
 	case ended.cause == ErrSuspended:
-	case errors.Is(ended.err, ErrTimeLimit) && job.held.MayBeKept():
+	case errors.Is(ended.err, ErrTimeLimit) && job.held.MayBeKept(), ended.fail != nil && hasOverrun(job):
 		r.fail(job, ended)
 	case ended.cause == ErrLeaseLost, job.held.Context.Err() != nil:
 		job.Logger().Warn("task canceled or lease lost; abandoning the attempt")
@@ -137,7 +137,7 @@ func (r *workerRun) end(job *Job, operation wire.Operation) wire.Task {
 	task := *job.task
 	task.FailedAttempts = wire.Int(job.failures())
 	var err error
-	if task.CurrentState, err = job.held.End(r.over, &task, operation, r.onDead != nil); err != nil {
+	if task.CurrentState, err = job.held.End(r.over, &task, operation, r.onDead != nil); err != nil && !hasOverrun(job) {
 		job.Logger().Warn("release failed; this worker no longer holds the task, or its lease will expire instead", "error", err)
 	}
 	return task
@@ -150,6 +150,8 @@ func (r *workerRun) awaitCompletion(job *Job, response link.Response) {
 	case err == nil:
 	case wire.IsFull(err):
 		r.reportUnfinished(job, outcome{cause: ErrStopped})
+	case hasOverrun(job):
+		r.fail(job, overran(job))
 	case link.IsLeaseLost(err) && !wire.IsPermanent(err):
 		job.Logger().Warn("task not completed; abandoning the attempt", "error", err)
 	case code == "" || code.IsRetryable():

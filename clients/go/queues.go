@@ -113,7 +113,8 @@ func AcceptableWait(span time.Duration) QueueSetting {
 }
 
 // QueueTimeLimit makes the server fail attempts that run for longer, even if their [TimeLimit] is longer. The handler's
-// context then ends with [ErrLeaseLost]. It requires cluster version 9.
+// context then ends with a cause that matches [ErrTimeLimit] and [ErrLeaseLost]. It requires cluster version 9, and before
+// version 10, the cause is ErrLeaseLost.
 func QueueTimeLimit(span time.Duration) QueueSetting {
 	return QueueSetting{fields{"timeLimit": wire.Seconds(span)}}
 }

@@ -20,10 +20,14 @@ const (
 	LogsAll    LogMode = "all"
 )
 
-const logsVariable = "CORNDOGS_TASK_LOGS"
+const (
+	logsVariable     = "CORNDOGS_TASK_LOGS"
+	captureFunctions = "corndogs.NewJSONHandler, NewTextHandler, NewLogHandler or TeeLogs"
+)
 
-// TaskLogs makes the worker send the records that [NewLogHandler] captures to the server, which stores them with their
-// attempt. The default is the environment variable CORNDOGS_TASK_LOGS, or else [LogsOff].
+// TaskLogs makes the worker send the records that [NewJSONHandler], [NewTextHandler], [NewLogHandler] and [TeeLogs]
+// capture to the server, which stores them with their attempt. The default is the environment variable
+// CORNDOGS_TASK_LOGS, or else [LogsOff].
 func TaskLogs(mode LogMode) WorkerOption {
 	return func(w *Worker) { w.logMode = mode }
 }
@@ -43,8 +47,10 @@ func (w *Worker) newLogSender() (*tasklogs.Sender, error) {
 	case !slices.ContainsFunc(w.handlers, func(known *handler) bool { return known.batch.Size == 0 }):
 		w.client.warnOnce(source + " enables task logs, but this worker has only batch handlers, which are not captured")
 	case !hasLogHandler.Load():
-		w.client.warnOnce(source + " enables task logs, but no logger captures them; wrap your slog handler, as in " +
-			"slog.SetDefault(slog.New(corndogs.NewLogHandler(slog.Default().Handler(), nil)))")
+		w.client.warnOnce(source + " enables task logs, but no logger captures them; set one up with " + captureFunctions)
+	case hasOpaqueLogHandler.Load():
+		w.client.warnOnce("task logs include values that the handler inside corndogs.NewLogHandler redacts; use NewJSONHandler, " +
+			"NewTextHandler or TeeLogs instead, or pass that handler's options, which are empty if it redacts nothing")
 	}
 	return tasklogs.New(w.client.nodes, mode == LogsAll), nil
 }
@@ -53,6 +59,6 @@ func (w *Worker) newLogSender() (*tasklogs.Sender, error) {
 func (j *Job) explainEmptyLog() {
 	if j.log.IsEmpty() {
 		j.log.Write("INFO no records were captured; a record needs the handler's context, as in slog.InfoContext(ctx, ...), " +
-			"and a logger that uses corndogs.NewLogHandler")
+			"and a logger that uses " + captureFunctions)
 	}
 }

@@ -185,8 +185,8 @@ func (r *workerRun) runHandler(known *handler, jobs []*Job, slot slots.Slot) {
 		case <-revoked:
 			if leased = leased[1:]; len(leased) > 0 {
 				revoked = leased[0].held.Revoked()
-			} else {
-				revoked, overdue = nil, time.After(cleanUpFor)
+			} else if revoked, overdue = nil, time.After(cleanUpFor); slices.ContainsFunc(jobs, hasOverrun) {
+				late, interrupted = time.After(timeLimitSlack), nil
 			}
 		case <-overdue:
 			// After a lost lease, the server may still accept the result.
@@ -232,6 +232,10 @@ func (r *workerRun) abandon(jobs []*Job, slot slots.Slot) {
 	}
 }
 
+func hasOverrun(job *Job) bool {
+	return job.held.Overrun() != nil
+}
+
 func recordEnd(jobs []*Job) {
 	for _, job := range jobs {
 		job.held.HandlerEnded()
@@ -262,7 +266,7 @@ func whileAnyIsHeld(jobs []*Job) (context.Context, context.CancelCauseFunc) {
 	for _, job := range jobs {
 		context.AfterFunc(job.held.Context, func() {
 			if int(lost.Add(1)) == len(jobs) {
-				cancel(ErrLeaseLost)
+				cancel(context.Cause(job.held.Context))
 			}
 		})
 	}

@@ -115,7 +115,9 @@ func (h *HeldTask) sendReport(ctx context.Context, within time.Duration, request
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	request.Target, request.Timeout = h.Task.Target(), cmp.Or(request.Timeout, h.link.Claim.OverrideTimeout)
-	return h.link.send(&request)(ctx)
+	result, err := h.link.send(&request)(ctx)
+	h.exceed(result.ExceededTimeLimit)
+	return result, err
 }
 
 // ConfirmStarts returns once each task may begin, or is lost, or the worker is stopping.

@@ -61,6 +61,7 @@ type HeldTask struct {
 	onExpiry    atomic.Pointer[context.CancelFunc]
 	isCanceling atomic.Bool
 	progress    atomic.Pointer[wire.Progress]
+	overrun     atomic.Pointer[Overrun]
 
 	// Only for automatic prefetch. The timer is guarded by the link's lock.
 	isPrefetched  bool
@@ -215,9 +216,16 @@ func isClosed(channel <-chan struct{}) bool {
 	}
 }
 
+func (h *HeldTask) lossCause() error {
+	if overrun := h.Overrun(); overrun != nil {
+		return overrun
+	}
+	return ErrLost
+}
+
 func (h *HeldTask) lose() {
 	h.mu.Lock()
-	h.cancel(ErrLost)
+	h.cancel(h.lossCause())
 	h.mu.Unlock()
 	// The caller may hold the link's lock.
 	go h.Follow(false)
@@ -320,6 +328,7 @@ func (h *HeldTask) extend(length time.Duration) {
 func (h *HeldTask) sendExtend(ctx context.Context, request wire.Extend) error {
 	request.Target = h.Task.Target()
 	result, err := h.link.send(&request)(ctx)
+	h.exceed(result.ExceededTimeLimit)
 	h.isCanceling.CompareAndSwap(false, result.IsCanceling)
 	return err
 }

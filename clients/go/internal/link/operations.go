@@ -51,6 +51,9 @@ func (h *HeldTask) Send(operation wire.Operation) Response {
 				return result, err
 			}
 		}
+		if IsLeaseLost(err) && !wire.IsPermanent(err) {
+			h.lookUpOverrun(ctx)
+		}
 		return result, err
 	}
 }

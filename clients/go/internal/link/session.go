@@ -67,6 +67,7 @@ type Link struct {
 	// Set before the first task is taken.
 	capabilities     atomic.Pointer[wire.Capabilities]
 	missedSlotAt     atomic.Pointer[time.Time]
+	stacks           atomic.Pointer[string]
 	rejections, full nodes.LogThrottle
 	// Held for reading to keep the next message from being built.
 	corked sync.RWMutex

@@ -95,7 +95,7 @@ func (s StepStore) Save(request wire.SaveStep) (wire.Step, error) {
 // lost cancels the handler, because the server has rejected its attempt.
 func (s StepStore) lost() error {
 	s.Held.revoke()
-	return ErrLost
+	return s.Held.lossCause()
 }
 
 func (s StepStore) storedStep(result wire.OperationResult, err error) (wire.Step, error) {

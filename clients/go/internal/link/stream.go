@@ -181,6 +181,12 @@ func (l *Link) read(ctx context.Context, streamState *streamState, response *wir
 		streamState.takesAbandoned = response.Capabilities.Has(wire.CanAbandoned)
 		l.notify()
 	}
+	// First, because a rejected heartbeat would cancel the handler without this reason.
+	for _, lost := range response.Lost {
+		if held := l.held[lost.Lease]; held != nil {
+			held.exceed(lost.ExceededTimeLimit)
+		}
+	}
 	for _, answer := range response.Answers {
 		err := answer.Err()
 		if code := wire.CodeOf(err); code == wire.Unavailable && answer.Reason != wire.DiskFull || code == wire.Unknown {
@@ -193,9 +199,9 @@ func (l *Link) read(ctx context.Context, streamState *streamState, response *wir
 	isLate := streamState.mayBeStale(response, arrivedAt, l.Claim.OverrideTimeout.Duration())
 	l.take(ctx, response.Tasks, streamState.credit-streamState.received, arrivedAt, isLate)
 	streamState.received += len(response.Tasks)
-	for _, lease := range response.Lost {
-		delete(l.abandoned, lease)
-		if held := l.held[lease]; held != nil {
+	for _, lost := range response.Lost {
+		delete(l.abandoned, lost.Lease)
+		if held := l.held[lost.Lease]; held != nil {
 			held.revoke()
 		}
 	}

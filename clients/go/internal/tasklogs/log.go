@@ -13,6 +13,8 @@ const (
 	pageBytes   = 4096
 	newestPages = 15
 	truncated   = " [truncated]"
+	// The end of a long line often names the final error.
+	endBytes = 1000
 )
 
 // state is ordered by the importance of a log. Every ending except a completion counts as a failure.
@@ -39,12 +41,14 @@ type Log struct {
 	sender   *Sender
 	lease    wire.Lease
 	openedAt time.Time
+	// The time and the outcome of the last call with this log. Only the sender's goroutine uses them.
+	sentAt     time.Time
+	isRejected bool
 
 	// Guarded by the sender's lock.
 	state state
 	// The newest page, and the earlier ones that the server still needs.
 	pages                 []*page
-	storedAt              time.Time
 	wasSent, needsDiscard bool
 }
 
@@ -60,19 +64,23 @@ func (l *Log) Write(record string) {
 		return
 	}
 	for line := range strings.Lines(record) {
-		l.append(fit(prefix, strings.TrimSuffix(line, "\n")))
+		l.appendLine(prefix, strings.TrimSuffix(line, "\n"))
 		prefix = ""
 	}
 	l.sender.track(l)
 }
 
-// fit returns a terminated line of valid UTF-8 that fits on a page.
-func fit(prefix, text string) string {
+// appendLine appends valid UTF-8. Of a line that doesn't fit on a page, it keeps the start and the end, as two lines.
+func (l *Log) appendLine(prefix, text string) {
 	line := strings.ToValidUTF8(prefix+text[:min(len(text), pageBytes)], "\uFFFD")
-	if max(len(line), len(text)) >= pageBytes {
-		line = wire.Truncate(line, pageBytes-len(truncated)-1) + truncated
+	if max(len(line), len(text)) < pageBytes {
+		l.append(line + "\n")
+		return
 	}
-	return line + "\n"
+	l.append(wire.Truncate(line, pageBytes-len(truncated)-1) + truncated + "\n")
+	if end := strings.ToValidUTF8(text[len(text)-endBytes:], ""); end != "" {
+		l.append("..." + end + "\n")
+	}
 }
 
 func (l *Log) append(line string) {

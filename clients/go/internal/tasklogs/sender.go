@@ -39,6 +39,8 @@ type Sender struct {
 	// The logs that have changes, with their sizes.
 	unsent      map[*Log]int
 	unsentBytes int
+	// The number of logs after the last eviction, which spares running attempts however many there are.
+	spared      int
 	pausedUntil time.Time
 }
 
@@ -76,22 +78,23 @@ func (s *Sender) isPaused() bool {
 
 // track accounts for a change of a log, and enforces the limits. The caller must hold the lock.
 func (s *Sender) track(changed *Log) {
-	if s.measure(changed); s.unsentBytes <= maxUnsentBytes && len(s.unsent) <= maxUnsentLogs {
+	if s.measure(changed); s.unsentBytes <= maxUnsentBytes && len(s.unsent) <= max(maxUnsentLogs, s.spared*8/7) {
 		return
 	}
 	rank := func(l *Log) state { return max(l.state, running) }
 	byEviction := func(a, b *Log) int { return cmp.Or(cmp.Compare(rank(b), rank(a)), a.openedAt.Compare(b.openedAt)) }
 	// Free an eighth, so that few writes pay for the sort.
 	for _, l := range slices.SortedFunc(maps.Keys(s.unsent), byEviction) {
-		isCrowded := len(s.unsent) > maxUnsentLogs*7/8
-		if !isCrowded && s.unsentBytes <= maxUnsentBytes*7/8 {
-			return
+		isSurplus := len(s.unsent) > maxUnsentLogs*7/8 && l.state != running
+		if !isSurplus && s.unsentBytes <= maxUnsentBytes*7/8 {
+			continue
 		}
 		l.dropText()
-		if s.measure(l); isCrowded {
+		if s.measure(l); isSurplus {
 			delete(s.unsent, l)
 		}
 	}
+	s.spared = len(s.unsent)
 }
 
 func (s *Sender) measure(l *Log) {
@@ -146,7 +149,9 @@ func (s *Sender) send(ctx context.Context, least state) bool {
 		for _, next := range s.changes(l) {
 			// Escapes can multiply the size of the text.
 			encoded, _ := json.Marshal(next)
-			if size += len(encoded); size > maxCallBytes || len(writes) == maxCallWrites {
+			// One log may be the reason for a rejection, as behind a firewall that inspects the text.
+			needsOwnCall := l.isRejected && len(writes) > 0 && writes[0].log != l
+			if size += len(encoded); size > maxCallBytes || len(writes) == maxCallWrites || needsOwnCall {
 				if !s.call(ctx, writes) {
 					return false
 				}
@@ -158,13 +163,19 @@ func (s *Sender) send(ctx context.Context, least state) bool {
 	return len(writes) == 0 || s.call(ctx, writes)
 }
 
-// due puts a log that has just been stored last, so that a flood doesn't starve the others.
+// due puts a log that has just been sent last, so that a flood doesn't starve the others. Rejected logs follow all others.
 func (s *Sender) due(least state) []*Log {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	logs := slices.DeleteFunc(slices.Collect(maps.Keys(s.unsent)), func(l *Log) bool { return l.state > least })
+	rank := func(l *Log) state {
+		if l.isRejected {
+			return completed + 1
+		}
+		return l.state
+	}
 	slices.SortFunc(logs, func(a, b *Log) int {
-		return cmp.Or(cmp.Compare(a.state, b.state), a.storedAt.Compare(b.storedAt), a.openedAt.Compare(b.openedAt))
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), a.sentAt.Compare(b.sentAt), a.openedAt.Compare(b.openedAt))
 	})
 	return logs
 }
@@ -187,10 +198,14 @@ func (s *Sender) changes(l *Log) (writes []write) {
 func (s *Sender) call(ctx context.Context, writes []write) bool {
 	limited, cancel := context.WithTimeout(ctx, callFor)
 	defer cancel()
+	sentAt := time.Now()
+	for _, w := range writes {
+		w.log.sentAt = sentAt
+	}
 	var response struct{ Dropped []int }
 	if err := s.nodes.Do(limited, nodes.Call{Method: "WriteTaskLogs", Request: map[string]any{"writes": writes}, Answer: &response}); err != nil {
 		if ctx.Err() == nil {
-			s.handleError(err)
+			s.handleError(err, writes)
 		}
 		return false
 	}
@@ -201,7 +216,7 @@ func (s *Sender) call(ctx context.Context, writes []write) bool {
 			continue
 		}
 		l := w.log
-		if l.storedAt = time.Now(); w.Discard {
+		if l.isRejected = false; w.Discard {
 			l.needsDiscard = false
 		} else if w.page.isStored = len(w.page.text) == len(w.Text); len(l.pages) > 1 {
 			newest := l.pages[len(l.pages)-1]
@@ -212,8 +227,11 @@ func (s *Sender) call(ctx context.Context, writes []write) bool {
 	return len(response.Dropped) == 0
 }
 
-func (s *Sender) handleError(err error) {
+func (s *Sender) handleError(err error, writes []write) {
 	if code := wire.CodeOf(err); code != wire.Unimplemented && code != wire.FailedPrecondition {
+		for _, w := range writes {
+			w.log.isRejected = w.log.isRejected || code != "" && !code.IsRetryable()
+		}
 		if s.warnings.IsDue("") {
 			s.nodes.Log().Warn("cannot send task logs; retrying", "error", err)
 		}

@@ -1,6 +1,7 @@
 package tasklogs
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -58,5 +59,29 @@ func TestCompletionBeforeFirstSendCostsNoCall(t *testing.T) {
 	log.Write("after")
 	if due := sender.due(completed); len(due) > 0 {
 		t.Errorf("%d logs are due", len(due))
+	}
+}
+
+func TestLongLineKeepsItsEnd(t *testing.T) {
+	sender := New(nil, true)
+	log := sender.Open(wire.Lease{})
+	log.Write(strings.Repeat("é", 5000) + "KeyError!")
+	writes := sender.changes(log)
+	if got := writes[len(writes)-1].Text; !strings.HasSuffix(got, strings.Repeat("é", 490)+"KeyError!\n") || strings.Contains(got, "\uFFFD") {
+		t.Errorf("got %.30q", got)
+	}
+}
+
+func TestFullBufferKeepsRunningAttempts(t *testing.T) {
+	sender := New(nil, true)
+	oldest := sender.Open(wire.Lease{})
+	oldest.Write("running")
+	for range maxUnsentLogs {
+		log := sender.Open(wire.Lease{})
+		log.End(false)
+		log.Write("failed")
+	}
+	if due := sender.due(completed); len(due) > maxUnsentLogs || !slices.Contains(due, oldest) || sender.changes(oldest)[0].Text == "" {
+		t.Errorf("%d logs are due, without the text of the running attempt", len(due))
 	}
 }

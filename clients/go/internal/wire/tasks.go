@@ -323,6 +323,7 @@ const (
 	CanRetryFallback = "retry_fallback"
 	CanQueueWeights  = "queue_weights"
 	CanStages        = "stages"
+	CanOverruns      = "overruns"
 	OrderedQueues    = "ordered_queues"
 )
 
@@ -352,11 +353,17 @@ type Lease struct {
 	Attempt Int    `json:"attempt"`
 }
 
+// LostLease is a WorkLease that the server has ended.
+type LostLease struct {
+	Lease
+	ExceededTimeLimit Int `json:"exceededTimeLimit"`
+}
+
 // WorkResponse is the server's message in a worker's stream, and GetNextTasksResponse.
 type WorkResponse struct {
 	Tasks        []*Task           `json:"tasks"`
 	Answers      []OperationResult `json:"answers"`
-	Lost         []Lease           `json:"lost"`
+	Lost         []LostLease       `json:"lost"`
 	IsDrained    bool              `json:"isDrained"`
 	IsLeaving    bool              `json:"isLeaving"`
 	Capabilities Capabilities      `json:"capabilities"`
@@ -372,6 +379,8 @@ type OperationResult struct {
 	IsCanceling bool     `json:"isCanceling"`
 	State       string   `json:"state"`
 	IsReserved  bool     `json:"isReserved"`
+	// Only in an ExtendTaskResponse.
+	ExceededTimeLimit Int `json:"exceededTimeLimit"`
 }
 
 // Status is the gRPC code and message of one item in a response.

@@ -69,6 +69,7 @@ type step struct {
 	Bytes  int             `json:"bytes,omitempty"`
 	Text   string          `json:"text,omitempty"`
 	Cause  string          `json:"cause,omitempty"`
+	Case   string          `json:"case,omitempty"`
 
 	State    string `json:"state,omitempty"`
 	Priority *int64 `json:"priority,omitempty"`
@@ -107,7 +108,7 @@ func act(ctx context.Context, wanted steps) (result any, err error) {
 		switch step.Do {
 		case "return_long":
 			result = strings.Repeat("x", step.Bytes)
-		case "work", "block", "spin", "wait", "stay", "child", "report", "log", "submit", "next", "move", "use", "fail", "fail_first", "refuse":
+		case "work", "block", "spin", "wait", "stay", "child", "report", "log", "log_record", "submit", "next", "move", "use", "fail", "fail_first", "refuse":
 			err = step.run(ctx)
 		default:
 			result, err = step.runDurable(ctx)
@@ -151,6 +152,8 @@ func (s step) run(ctx context.Context) (err error) {
 			slog.InfoContext(ctx, fmt.Sprint(s.Text, " ", number))
 			runtime.Gosched()
 		}
+	case "log_record":
+		logRecord(ctx, s.Case)
 	case "submit":
 		_, err = actTask.Submit(ctx, job.Client(), steps{[]step{}}, corndogs.Queue(s.Queue), corndogs.Unique(s.UniqueKey))
 	case "next":
