@@ -43,7 +43,10 @@ export interface QueueSettings {
   deadRetention?: Span;
   /** How long tasks may wait before a notification is sent; with `"off"`, any wait is acceptable. */
   acceptableWait?: Span | "off";
-  /** The server fails attempts that run for longer, even if their own `timeLimit` is longer. Requires cluster version 9. */
+  /**
+   * The server fails attempts that run for longer, even if their own `timeLimit` is longer. Requires cluster version 9.
+   * From version 10, the reason of the handler's `signal` is a `TimeoutError`.
+   */
   timeLimit?: Span;
   /** The timeout of tasks that are submitted without one. It is a lease duration, so it doesn't limit the run time. */
   defaultTimeout?: Span;

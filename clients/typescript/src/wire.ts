@@ -131,6 +131,9 @@ export interface Move {
 
 export type Lease = Pick<Task, "uuid" | "attempt">;
 
+/** `exceededTimeLimit` is the queue's time limit in seconds, if that has ended the attempt. */
+export type LostLease = Lease & { exceededTimeLimit?: string };
+
 /** The retry policy for a task that has none of its own. */
 export interface Fallback {
   fallbackBackoff?: Backoff;
@@ -255,6 +258,8 @@ export interface Answer {
   /** The open waits, if the steps were loaded. */
   waits?: { name: string }[];
   state?: string;
+  /** As in `LostLease`, but only in the response to a unary heartbeat. */
+  exceededTimeLimit?: string;
 }
 
 /** Whether a failure of the running attempt makes the task dead. */

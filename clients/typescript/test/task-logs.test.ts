@@ -5,7 +5,8 @@ import { spawn } from "node:child_process";
 import { after, type TestContext, test } from "node:test";
 import { Client, defineTask } from "corndogs-client";
 import { startServer } from "corndogs-client/testing";
-import { type Job, taskLogMeta, taskLogStream, Worker } from "corndogs-client/worker";
+import { type Job, taskLogMeta, taskLogStream, Worker, withTaskLogs } from "corndogs-client/worker";
+import { errorOf } from "../src/errors.js";
 import { LogPages } from "../src/link/log-pages.js";
 import type { HeldTask, Output } from "../src/link/messages.js";
 import { TaskLogs } from "../src/link/task-logs.js";
@@ -63,6 +64,17 @@ test("the stream stores invalid and unterminated text, and a delayed record goes
   await until(() => delayed.length === 1);
   assert.equal(await logOf(await client.submit(task), /b/), "TIME a\ufffd\nTIME b\ufffd\n");
   assert.equal(await logOf(first, /delayed/), "TIME delayed\n");
+});
+
+test("a winston transport stores the line that it writes, without colors", async (t) => {
+  const [written, task] = [[] as object[], define("transport")];
+  const transport = withTaskLogs({ log: (info: object, _next: () => void) => written.push(info) });
+  const info = { password: "hunter2", [Symbol.for("message")]: "\x1b[32minfo\x1b[39m: password ***" };
+  const handler = () => transport.log(info, () => {});
+  working(t, new Worker(client, { logs: "all" }).handle(task, handler));
+  assert.equal(await logOf(await client.submit(task), /password/), "TIME info: password ***\n");
+  assert.deepEqual(written, [info]);
+  assert.throws(() => withTaskLogs({}), /expected a winston transport/);
 });
 
 test("the mode failed keeps the log of a handler that returns after a cancellation", async (t) => {
@@ -124,6 +136,32 @@ test("a full buffer drops the oldest successful attempts first, and leaves their
     gaps,
     gaps.map((_, index) => [100 + index, 65_536]),
   );
+});
+
+test("a long record keeps its end", () => {
+  let stored = "";
+  const setup = { keepsAll: true, backlog: new Int32Array(1) };
+  new LogWriter({ id: 0, task: {} } as HeldTask, setup, ({ text }) => (stored += text)).write(`${"é".repeat(5000)}KeyError!`);
+  assert.match(stored, /^\S+ é{2000,} \[truncated]\n\.{3}é{495}KeyError!\n$/);
+});
+
+test("a log that keeps being rejected blocks no other log", async (t) => {
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  const stored: string[] = [];
+  const tryOnce = async (_node: unknown, _method: string, body: string) => {
+    if (body.includes("forbidden")) return errorOf("permission_denied", "rejected by a firewall");
+    stored.push(...JSON.parse(body).writes.map(({ text }: { text: string }) => text));
+    return {};
+  };
+  const nodes = { tryOnce, token: { header: () => undefined } } as unknown as Nodes;
+  const logs = new TaskLogs({ keepsAll: true, backlog: new Int32Array(1) }, nodes, recorder());
+  for (const [id, text] of ["forbidden\n", "same call\n", "later\n"].entries()) {
+    logs.write({ kind: "output", id, task: { uuid: String(id), attempt: "1" }, text, omittedBytes: 0 });
+    logs.end(id, id > 0);
+    if (id > 0) await logs.flush();
+  }
+  await logs.flush();
+  assert.deepEqual(stored.sort(), ["later\n", "same call\n"]);
 });
 
 test("the option wins over the environment variable, and an invalid value names its source", (t) => {

@@ -76,6 +76,22 @@ async function wait({ signal, task }: Job, stays: boolean): Promise<void> {
   while (!Atomics.load(go, 0)) await sleep(20, undefined, stays ? {} : { signal });
 }
 
+/** The application's logger: `console` has no minimum level and no masking, so applications wrap it. */
+const logger = {
+  debug: (_message: string) => {},
+  warn: (message: string, fields: Loose) => console.warn(message, "password" in fields ? { ...fields, password: "***" } : fields),
+};
+const RECORDS: Record<string, () => void> = {
+  suppressed: () => logger.debug("hidden"),
+  masked: () => logger.warn("signed in", { password: "hunter2" }),
+  fields: () => logger.warn("payment declined", { order: 4711, code: "card_expired" }),
+  unprintable: () => {
+    const { proxy, revoke } = Proxy.revocable({}, {});
+    revoke();
+    logger.warn("odd value \ud800", { proxy, bare: Object.create(null), large: 1n });
+  },
+};
+
 async function around(job: Job, handler: () => Promise<unknown>): Promise<void> {
   say({ event: "around", task: job.task.uuid });
   await wait(job, true);
@@ -224,6 +240,7 @@ const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
       await sleep(0);
     }
   },
+  log_record: async (step) => RECORDS[step.case]?.(),
   submit: async ({ queue, unique_key }) => void (await client.submit(act, { steps: [] }, { queue, unique: unique_key })),
   next: ({ queue, state, times = 0 }, { next }) => {
     const metadata = Object.fromEntries(Array.from({ length: times }, (_, number) => [`key${number}`, "value"]));

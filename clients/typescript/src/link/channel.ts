@@ -11,7 +11,7 @@ import { AFTER_STALL_MS, now } from "./messages.js";
 export interface WorkResponse {
   tasks?: wire.Task[];
   answers?: (wire.Answer & { id: string; code?: number; message?: string; reason?: string })[];
-  lost?: wire.Lease[];
+  lost?: wire.LostLease[];
   capabilities?: string[];
   isDrained?: boolean;
   isLeaving?: boolean;

@@ -87,6 +87,8 @@ export class Lease {
   /** Whether the lease ran out on this process's clock before the server reported it as lost. */
   #hasExpired = false;
   #isOverdue = false;
+  /** The queue's time limit, if the server has ended the attempt because of it. */
+  #exceededLimitS = 0;
   /** The latest completion or move, which a reconnect encodes again. */
   #completion: (wire.Operation & { request: { currentState?: string } }) | undefined;
   /** The earliest time at which the lease expires. */
@@ -175,11 +177,13 @@ export class Lease {
     return true;
   }
 
-  /** Records that the server has ended the attempt. */
-  lose(): void {
+  /** Records that the server has ended the attempt, possibly at its queue's time limit. */
+  lose(exceededLimitS = 0): void {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
-    this.#giveUp(LOST);
+    this.#exceededLimitS = exceededLimitS;
+    if (exceededLimitS && this.isActive && this.run?.beganAt) this.#timeOut(`its queue's time limit of ${exceededLimitS} s`);
+    else this.#giveUp(LOST);
   }
 
   #giveUp(why: string): void {
@@ -199,15 +203,28 @@ export class Lease {
 
   /** Enforces the time limit in this thread, since the handler may block its own. */
   limit(limitMs: number, fallback: wire.Fallback | undefined): void {
-    this.#timeLimit = setTimeout(() => {
-      this.#isOverdue = true;
-      if (this.run) this.run.isOverdue = true;
-      const message = `the attempt exceeded its time limit of ${limitMs / 1000} s`;
-      if (!this.#isLost) this.#owner.log.error(`${this}, attempt ${this.task.attempt}: failed: ${message}`);
-      this.#abort(message, "TimeoutError");
-      this.#owner.logs?.sendSoon(this.id);
-      void this.end({ fail: { message, errorDetails: { errorType: "TimeoutError", location: "", stackTrace: "" } } }, fallback);
-    }, limitMs);
+    this.#timeLimit = setTimeout(() => this.#timeOut(`its time limit of ${limitMs / 1000} s`, fallback), limitMs);
+  }
+
+  #timeOut(limit: string, fallback?: wire.Fallback): void {
+    this.#isOverdue = true;
+    if (this.run) this.run.isOverdue = true;
+    const fail = this.#failureAt(limit);
+    this.#abort(fail.message, "TimeoutError");
+    this.#owner.logs?.sendSoon(this.id);
+    void this.end({ fail }, fallback);
+  }
+
+  /** Logs and returns the failure of an attempt that has exceeded a time limit. */
+  #failureAt(limit: string): wire.Fail & { message: string } {
+    const message = `the attempt exceeded ${limit}`;
+    if (!this.#isLost || this.#exceededLimitS) this.#owner.log.error(`${this}, attempt ${this.task.attempt}: failed: ${message}`);
+    return { message, errorDetails: { errorType: "TimeoutError", location: "", stackTrace: "" } };
+  }
+
+  /** Finds out why a step or a completion has lost its lease. Only a heartbeat's response has the reason. */
+  async #lookUpExceededLimit(): Promise<number> {
+    return this.#hasEnded ? this.#exceededLimitS : this.#owner.session.exceededTimeLimit(this.task);
   }
 
   /** Extends the lease, measured from before the request. Returns whether that succeeded. */
@@ -241,6 +258,7 @@ export class Lease {
   async #heartbeat(fields: Record<string, unknown> & { handler?: object }, until: number): Promise<Reply> {
     const stopping = this.#owner.reportsStopping && fields.handler && { handler: { ...fields.handler, isStopping: true } };
     const reply = await this.#send("extend", { ...fields, ...stopping }, until);
+    if (Number(reply.exceededTimeLimit)) this.lose(Number(reply.exceededTimeLimit));
     if (reply.isCanceling) this.#owner.send({ kind: "canceling", id: this.id });
     return reply;
   }
@@ -267,7 +285,7 @@ export class Lease {
     if (this.#isLost && !answer.suspended) this.#abort(LOST);
 
     if (isLeaseLost(error)) {
-      this.lose();
+      this.lose(await this.#lookUpExceededLimit());
       throw errorOf("not_found", LOST);
     }
     if (error) throw error;
@@ -298,11 +316,12 @@ export class Lease {
       this.#owner.log.info(`${this}: releasing it unfinished because the worker is shutting down`);
     let error: CorndogsError | undefined;
     if (complete) error = await this.#complete(complete, fallback);
-    else if (mayBeHeld) error = await (fail ? this.#fail(fail, fallback) : this.#report("release", release));
-    if (this.#isOverdue && (error || this.#isLost)) this.#owner.session.stream.abandon(this.task);
+    else if (mayBeHeld || this.#exceededLimitS)
+      error = await (fail ? this.#fail(fail, fallback) : this.#report("release", release));
+    if (this.#isOverdue && !this.#exceededLimitS && (error || this.#isLost)) this.#owner.session.stream.abandon(this.task);
     if (isHandlerRunning) this.#owner.follow(this);
     this.#enter("over");
-    if (error && (!this.#isLost || isFull(error)))
+    if (error && !this.#exceededLimitS && (!this.#isLost || isFull(error)))
       this.#owner.log.warn(`${this}: the server did not confirm the outcome; the task may be delivered again: ${error.message}`);
   }
 
@@ -311,6 +330,8 @@ export class Lease {
     const report = (!move || move.clearSteps) && { used: this.used, handler: this.run?.report() };
     const error = await this.#sendCompletion(move ? "update" : "complete", { ...(move ?? complete), ...report });
     if (error && isFull(error)) return this.#isLost ? error : this.#report("release", { hasBegun: true });
+    if (isLeaseLost(error)) this.#exceededLimitS = await this.#lookUpExceededLimit();
+    if (error && this.#exceededLimitS) return this.#fail(this.#failureAt(`its queue's time limit of ${this.#exceededLimitS} s`));
     if (!error || error.code === "unavailable" || error.code === "not_found" || error.reason === "lease_lost") return error;
 
     // After a permanent rejection, such as of an invalid next task, a retry would only repeat the finished work.

@@ -188,8 +188,9 @@ export class Leases implements Holder, LeaseOwner {
     return [...this.#followed.values()].map(({ done }) => done);
   }
 
-  lose({ uuid, attempt }: wire.Lease): void {
-    for (const lease of this.#byId.values()) if (lease.task.uuid === uuid && lease.task.attempt === attempt) lease.lose();
+  lose({ uuid, attempt, exceededTimeLimit }: wire.LostLease): void {
+    for (const lease of this.#byId.values())
+      if (lease.task.uuid === uuid && lease.task.attempt === attempt) lease.lose(Number(exceededTimeLimit ?? 0));
   }
 
   forget(id: number): void {

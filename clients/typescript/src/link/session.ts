@@ -22,6 +22,7 @@ const METHODS = {
   suspend: "SuspendTask",
 };
 const MAX_PAUSE_MS = 2000;
+const LOOK_UP_MS = 5000;
 /** After this time, an idle worker tries a stream again. */
 const STREAM_AGAIN_MS = 300_000;
 /** How long a stopping worker waits for tasks that are still in transit, so that it can release them. */
@@ -124,6 +125,15 @@ export class Session implements StreamOwner {
     return lacksState && this.legacy.hasKilled(operation) ? { state: "dead" } : reply;
   }
 
+  /** Returns the queue's time limit in seconds if that has ended the attempt, and otherwise 0. */
+  async exceededTimeLimit({ uuid, attempt }: wire.Lease): Promise<number> {
+    if (!this.capabilities.includes("overruns")) return 0;
+    type Response = { task?: { overrun?: { attempt: string; timeLimit: string } } };
+    const policy = { signal: AbortSignal.timeout(LOOK_UP_MS) };
+    const overrun = (await this.nodes.call<Response>("GetTask", { uuid }, policy).catch(() => undefined))?.task?.overrun;
+    return overrun && overrun.attempt === attempt ? Number(overrun.timeLimit) : 0;
+  }
+
   async #call(operation: wire.Operation, until: number): Promise<Reply> {
     const { kind, request, key } = this.legacy.translate(operation, this.capabilities);
     const signal = AbortSignal.timeout(Math.ceil(Math.min(Math.max(until - now(), 1), this.nodes.settings.retryForMs)));
@@ -131,7 +141,7 @@ export class Session implements StreamOwner {
       type Response = wire.Found & wire.Answer & { step?: wire.Step };
       const policy = { signal, idempotencyKey: key, failsIfDiskFull: true };
       const { task, step, ...fields } = await this.nodes.call<Response>(METHODS[kind], request, policy);
-      if (!task && !step) return { error: errorOf("not_found", "the task is no longer held") };
+      if (!task && !step) return { ...fields, error: errorOf("not_found", "the task is no longer held") };
       return step
         ? { steps: [step], warnings: fields.warnings }
         : { ...fields, state: task?.currentState, isCanceling: task?.isCanceling, isReserved: task?.isReserved };

@@ -34,7 +34,7 @@ export interface Holder {
   held(): wire.Lease[];
   /** `isLate` means that the leases may have started long ago. Tasks beyond `credit` are automatically prefetched. */
   accept(tasks: wire.Task[], isLate: boolean, credit?: number): void;
-  lose(lease: wire.Lease): void;
+  lose(lease: wire.LostLease): void;
 }
 
 export interface StreamOwner {
@@ -173,6 +173,7 @@ export class Stream {
 
   #onMessage({ answers = [], lost = [], tasks = [], capabilities = [], isDrained, isLeaving }: WorkResponse): void {
     if (capabilities.length > 0 || this.#announceBy) this.#announce(capabilities);
+    // This only resolves promises, so a rejected heartbeat takes effect after `lost` has supplied the reason.
     for (const answer of answers) {
       const error = answer.code ? rejectionOf(answer) : undefined;
       if (error && ["unavailable", "unknown"].includes(error.code) && error.reason !== "disk_full") this.reconnect(error.message);

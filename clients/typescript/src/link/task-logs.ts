@@ -1,7 +1,7 @@
 /** Buffers the logs of a worker's attempts, and sends their changed pages in the background, with one call in flight. */
 
 import { sleep } from "../abort.js";
-import { CorndogsError } from "../errors.js";
+import { CorndogsError, isRetryable } from "../errors.js";
 import type { Logger } from "../log.js";
 import type { Nodes } from "../nodes.js";
 import { LogPages, type Page } from "./log-pages.js";
@@ -30,8 +30,10 @@ interface Log {
   outcome: number;
   /** Its share of the worker's unsent bytes. */
   size: number;
-  storedAt: number;
-  wasSent?: boolean;
+  /** 0 until it is sent. */
+  sentAt: number;
+  /** Whether its last call was rejected. */
+  isRejected?: boolean;
   needsDiscard?: boolean;
 }
 
@@ -62,7 +64,7 @@ export class TaskLogs {
 
   write({ id, task, text, omittedBytes }: Output): void {
     Atomics.sub(this.#setup.backlog, 0, backlogOf(text));
-    const log = this.#logs.get(id) ?? { id, task, pages: new LogPages(), outcome: RUNNING, size: 0, storedAt: 0 };
+    const log = this.#logs.get(id) ?? { id, task, pages: new LogPages(), outcome: RUNNING, size: 0, sentAt: 0 };
     this.#logs.set(id, log);
     const isPaused = now() < this.#pausedUntil;
     if (isPaused || omittedBytes) log.pages.skip(omittedBytes + (isPaused ? Buffer.byteLength(text) : 0));
@@ -77,9 +79,9 @@ export class TaskLogs {
     if (!log) return;
     log.outcome = isCompleted ? COMPLETED : FAILED;
     const isUnwanted = isCompleted && !this.#setup.keepsAll;
-    log.needsDiscard = isUnwanted && log.wasSent;
+    log.needsDiscard = isUnwanted && log.sentAt > 0;
     if (isUnwanted) log.pages.dropText();
-    if ((isUnwanted || now() < this.#pausedUntil) && !log.wasSent) this.#forget(log);
+    if ((isUnwanted || now() < this.#pausedUntil) && !log.sentAt) this.#forget(log);
     else this.#update(log);
     if (!isCompleted) this.sendSoon(id);
   }
@@ -133,13 +135,19 @@ export class TaskLogs {
     return this.#sending;
   }
 
-  /** Sends each log once. One that has just been stored goes last, so that a flood doesn't starve the others. */
+  /** Sends each log once. One that has just been sent goes last, so that a flood doesn't starve the others. */
   async #sendEach(logs: Log[]): Promise<void> {
     if (now() < this.#pausedUntil) return;
     let [writes, size] = [[] as Write[], 0];
-    for (const log of logs.sort((a, b) => a.outcome - b.outcome || a.storedAt - b.storedAt || a.size - b.size)) {
+    const rank = ({ isRejected, outcome }: Log) => (isRejected ? COMPLETED + 1 : outcome);
+    for (const log of logs.sort((a, b) => rank(a) - rank(b) || a.sentAt - b.sentAt || a.size - b.size)) {
+      // One log may be the reason for a rejection, as behind a firewall that inspects the text.
+      if (log.isRejected && writes.length > 0) {
+        if (!(await this.#call(writes))) return;
+        [writes, size] = [[], 0];
+      }
       for (const write of this.#logs.has(log.id) ? writesOf(log) : []) {
-        log.wasSent = true;
+        log.sentAt = now();
         size += Buffer.byteLength(write.json) + 1;
         if (writes.push(write) < MAX_WRITES && size < FULL_CALL_BYTES) continue;
         if (!(await this.#call(writes))) return;
@@ -156,6 +164,7 @@ export class TaskLogs {
     const answer = await this.#nodes.tryOnce(this.#nodes.preferred, "WriteTaskLogs", body, options);
     if (answer instanceof CorndogsError) {
       this.#report(answer);
+      if (!isRetryable(answer.code) && now() >= this.#pausedUntil) for (const { log } of writes) log.isRejected = true;
       this.#isAccepted = false;
       return false;
     }
@@ -163,7 +172,7 @@ export class TaskLogs {
     for (const { log, page, bytes } of writes.filter((_, index) => !dropped.has(index))) {
       if (page) page.storedBytes = bytes;
       else this.#forget(log);
-      log.storedAt = now();
+      log.isRejected = false;
       log.pages.freeStored();
       this.#update(log);
     }

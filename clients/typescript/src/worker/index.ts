@@ -12,7 +12,7 @@ export {
   WaitTimeout,
 } from "../errors.js";
 export { currentJob, type Job } from "./job.js";
-export { taskLogMeta, taskLogStream } from "./log-capture.js";
+export { taskLogMeta, taskLogStream, withTaskLogs } from "./log-capture.js";
 export type { MoveOptions } from "./move.js";
 export type { Around, Batch, BatchItem, DeadHook } from "./registry.js";
 export type { Alternative, Child, DurableSteps, StepOptions, WaitOptions, Winner } from "./step-types.js";

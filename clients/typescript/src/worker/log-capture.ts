@@ -9,14 +9,23 @@ import { backlogOf, type HeldTask, type LogSetup, type Output } from "../link/me
 import { truncate } from "../platform.js";
 
 const TRUNCATED = " [truncated]";
+/** The end of a long line often names the final error. */
+const END_BYTES = 1000;
 /** No less than the server keeps of a log. */
 const KEPT_LENGTH = 64 << 10;
 const MAX_BACKLOG = 1 << 20;
 const HOLD_MS = 100;
-const LEVELS = { debug: "DEBUG ", log: "", info: "INFO ", warn: "WARN ", error: "ERROR " };
+const LEVELS = { debug: "DEBUG ", log: "", dir: "", info: "INFO ", warn: "WARN ", error: "ERROR " };
 /** These are global because an application may load this package twice. */
-const [INSTALLED, SINK] = [Symbol.for("corndogs.console"), Symbol.for("corndogs.log")];
+const INSTALLED = Symbol.for("corndogs.console");
+const SINK = Symbol.for("corndogs.log");
 const WINSTON_MESSAGE = Symbol.for("message");
+
+/** Returns the start and the end of a line that doesn't fit on a page, as two lines. */
+function shorten(line: string): string {
+  const end = Buffer.from(line.slice(-END_BYTES)).subarray(-END_BYTES).toString();
+  return `${truncate(line, PAGE_BYTES - TRUNCATED.length - 1)}${TRUNCATED}\n...${end.replace(/^\ufffd+/, "")}`;
+}
 
 /**
  * Passes each record on immediately, since the handler may block this thread next. Only while a flood outruns the link
@@ -41,8 +50,7 @@ export class LogWriter {
   write(record: string): void {
     if (this.#isClosed) return;
     for (const line of `${new Date().toISOString()} ${record}`.replace(/\r?\n$/, "").split("\n")) {
-      const fits = line.length < PAGE_BYTES && Buffer.byteLength(line) < PAGE_BYTES;
-      this.#text += `${fits ? line : truncate(line, PAGE_BYTES - TRUNCATED.length - 1) + TRUNCATED}\n`;
+      this.#text += `${line.length < PAGE_BYTES && Buffer.byteLength(line) < PAGE_BYTES ? line : shorten(line)}\n`;
       if (this.#text.length < 2 * KEPT_LENGTH) continue;
       if (this.#sentLength < KEPT_LENGTH) this.#flush();
       else this.#omitOldest();
@@ -92,11 +100,11 @@ export function captureConsole(): void {
   let level: string | undefined;
   for (const [method, name] of Object.entries(LEVELS) as [keyof typeof LEVELS, string][]) {
     const original = console[method];
-    console[method] = (...args) => {
+    console[method] = (...args: unknown[]) => {
       const outer = level;
       level = name;
       try {
-        return original.apply(console, args);
+        return Reflect.apply(original, console, args);
       } finally {
         level = outer;
       }
@@ -124,20 +132,44 @@ export const taskLogMeta: object = {
   },
 };
 
+/** Copies a record from a logger: bytes, a string, or an object of winston. */
+function copyRecord(record: unknown): void {
+  const info = Object(record) as { [SINK]?: LogWriter; [WINSTON_MESSAGE]?: unknown };
+  copy(SINK in info ? info[SINK] : currentAttempt()?.log, () => {
+    const text = record instanceof Uint8Array ? new TextDecoder().decode(record) : String(info[WINSTON_MESSAGE] ?? record);
+    return text.includes("\x1b") ? stripVTControlCharacters(text) : text;
+  });
+}
+
+/**
+ * Makes a winston transport copy each line that it writes to the log of the attempt, and returns the transport. The
+ * transport's own `level` and `format` thus apply, as well as the logger's.
+ */
+export function withTaskLogs<Transport extends { log?(info: never, next: () => void): unknown }>(
+  transport: Transport,
+): Transport {
+  const { log } = transport;
+  if (typeof log !== "function") throw new TypeError("withTaskLogs: expected a winston transport");
+  transport.log = (info, next) => {
+    copyRecord(info);
+    return log.call(transport, info, next);
+  };
+  return transport;
+}
+
 // biome-ignore lint/suspicious/noTsIgnore: only programs without the types of Node.js have an error here.
 /** @ts-ignore Without the types of Node.js, this is `any`. */
 type LogStream = import("node:stream").Writable;
 
 /**
- * Returns a destination for loggers such as pino and winston. Each write becomes a record in the log of the calling
+ * Returns a destination for loggers such as pino. Each write becomes a record in the log of the calling
  * handler's attempt. Writes are ignored outside of handlers, and if the worker's option `logs` is off.
  */
 export function taskLogStream(): LogStream {
   return new Writable({
     objectMode: true,
     write(chunk, _encoding, done) {
-      const sink = typeof chunk === "object" && SINK in chunk ? chunk[SINK] : currentAttempt()?.log;
-      copy(sink, () => (chunk instanceof Uint8Array ? new TextDecoder().decode(chunk) : String(chunk[WINSTON_MESSAGE] ?? chunk)));
+      copyRecord(chunk);
       done();
     },
   });

@@ -75,8 +75,9 @@ export interface WorkerOptions {
   /** The name shown in the dashboard. Default: the hostname and the process id. */
   name?: string;
   /**
-   * Stores what handlers write to `console` or to a `taskLogStream` as the logs of their attempts. `"failed"` discards the
-   * log of an attempt that completes its task. Default: the environment variable `CORNDOGS_TASK_LOGS`, or else `"off"`.
+   * Stores what handlers write to `console`, to a `taskLogStream` or through `withTaskLogs` as the logs of their attempts.
+   * `"failed"` discards the log of an attempt that completes its task. Default: the environment variable
+   * `CORNDOGS_TASK_LOGS`, or else `"off"`.
    */
   logs?: "off" | "failed" | "all";
   around?: Around;
