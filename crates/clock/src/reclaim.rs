@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -24,6 +25,28 @@ pub fn close_deleted(files: Vec<File>) {
                 .name("reclaim".to_owned())
                 .spawn(shrink_all),
         );
+    }
+}
+
+/// Renames a file durably with `publish`, and frees the space of the one that it replaces.
+///
+/// # Errors
+/// Those of `publish`.
+pub fn replace<E>(
+    from: &Path,
+    to: &Path,
+    publish: impl Fn(&Path, &Path) -> Result<(), E>,
+) -> Result<(), E> {
+    let Ok(replaced) = File::options().write(true).open(to) else {
+        return publish(from, to);
+    };
+    match publish(from, to) {
+        // An SMB share cannot replace a file that is open.
+        Err(_) if from.exists() => {
+            drop(replaced);
+            publish(from, to)
+        }
+        result => result.map(|()| close_deleted(vec![replaced])),
     }
 }
 
@@ -56,6 +79,25 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn file_is_replaced_where_an_open_one_cannot_be() {
+        let dir = tempfile::tempdir().unwrap();
+        let [from, to] = ["from", "to"].map(|name| {
+            fs::write(dir.path().join(name), name).unwrap();
+            dir.path().join(name).canonicalize().unwrap()
+        });
+        let rename_unless_open = |from: &Path, to: &Path| {
+            let mut open = fs::read_dir("/proc/self/fd")?.flatten();
+            match open.any(|fd| fs::read_link(fd.path()).is_ok_and(|path| path == to)) {
+                true => Err(io::Error::from(io::ErrorKind::PermissionDenied)),
+                false => fs::rename(from, to),
+            }
+        };
+        replace(&from, &to, rename_unless_open).unwrap();
+        assert_eq!(fs::read_to_string(to).unwrap(), "from");
+    }
 
     #[test]
     fn file_shrinks_only_once_its_last_name_is_gone() {

@@ -162,6 +162,7 @@ gates! {
     10 BULK_CLAIM_TIMEOUTS "A bulk update's timeout replaces a task's claim timeout."
     10 OVERRUNS "A task stores the attempt that exceeded its queue's time limit, whose retry waits for the handler's end."
     10 LOG_OWNERS "A page of a task log stores its task's uuid."
+    10 SCHEDULE_SOURCES "A schedule stores who declared it, a pause keeps its author, and a denied author is a reason to skip a tick."
 }
 
 /// Enables the test version in debug builds.

@@ -111,7 +111,7 @@ pub async fn warn_if_no_stage(client: &ClientFlags, queue: &str, state: &str) {
 }
 
 /// Whether the queue has tasks, or has recently had some.
-async fn has_had_tasks(client: &ClientFlags, queue: &str) -> Result<bool, CommandError> {
+pub async fn has_had_tasks(client: &ClientFlags, queue: &str) -> Result<bool, CommandError> {
     let seen = fetch_queue_stats(client, queue, 1).await?;
     Ok(!seen.lines.is_empty())
 }
@@ -130,8 +130,8 @@ async fn fetch_queue_stats(
     client.read(request, TaskService::get_queue_figures).await
 }
 
-/// Suggests similar names from the queues that are visible to the caller.
-async fn suggest_queues(client: &ClientFlags, queue: &str) -> String {
+/// The queues that are visible to the caller, and that have had tasks. With very many, some are missing.
+pub async fn fetch_used_queues(client: &ClientFlags) -> BTreeSet<String> {
     let mut known = BTreeSet::new();
     if let Ok(live) = client
         .read(GetQueuesRequest {}, TaskService::get_queues)
@@ -142,6 +142,12 @@ async fn suggest_queues(client: &ClientFlags, queue: &str) -> String {
     if let Ok(earlier) = fetch_queue_stats(client, "", 1000).await {
         known.extend(earlier.lines.into_iter().map(|line| line.queue));
     }
+    known
+}
+
+/// Suggests similar names from the queues that are visible to the caller.
+async fn suggest_queues(client: &ClientFlags, queue: &str) -> String {
+    let mut known = fetch_used_queues(client).await;
     let settings = ListQueueSettingsRequest::default();
     if let Ok(set) = client
         .read(settings, TaskService::list_queue_settings)

@@ -8,7 +8,7 @@ use tonic::{Request, Status};
 use crate::common::worker_stream::{Worker, complete_by_attempt, credit, hello};
 use crate::common::{Api, Server, http_call, wait_until};
 
-const CAPABILITIES: [&str; 16] = [
+const CAPABILITIES: [&str; 17] = [
     "reasons",
     "further_tasks",
     "steps",

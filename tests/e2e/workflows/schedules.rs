@@ -63,6 +63,7 @@ async fn a_schedule_is_kept_as_it_was_put() {
             }),
             ..Default::default()
         }),
+        declared_by: String::new(),
     };
     let schedule = put(&mut api, request.clone()).await;
     let now = now_ns() as i64;

@@ -151,7 +151,7 @@ class Generator:
         task |= pick([{}, {"queueMaxAttempts": False}, *attempts]) | pick([{}, {"queueRetryBackoff": False}, *backoffs])
         cron = pick(["0 3 29 2 *", "@yearly", "@every 300d", "1 2 3 */2 jan mon"])
         options = self.some(timeZone="Europe/Berlin", paused=True, missed=pick([1, 2]))
-        call(self.server, "PutSchedule", {"name": name, "cron": cron, "task": task, **options})
+        call(self.server, "PutSchedule", {"name": name, "cron": cron, "task": task, "declaredBy": "command", **options})
 
     def populate(self) -> None:
         call(self.server, "SetLimit", {"limit": {"name": "everywhere"}})
@@ -164,7 +164,7 @@ class Generator:
 
 def stored(server: Server) -> Any:
     schedules = call(server, "ListSchedules")["schedules"]
-    return [call(server, "ListQueueSettings"), call(server, "GetLimits"), [{**one, "nextTick": 0} for one in schedules]]
+    return [call(server, "ListQueueSettings"), call(server, "GetLimits"), [{**one, "nextTick": 0, "declaredBy": "", "isPausedByFile": False} for one in schedules]]
 
 
 @pytest.mark.parametrize("seed", case_seeds(3))
@@ -202,6 +202,25 @@ def test_file_is_read_as_people_save_it(sh: Settings) -> None:
         assert sh.diff(variant, code=DONE) == "No changes.\n"
     for encoding, line in [("latin-1", 16), ("utf-16-le", 1)]:
         assert f"line {line}: the encoding is neither UTF-8" in sh.diff(SAMPLE.encode(encoding), code=USAGE)
+
+
+def test_spellings_of_kubernetes_and_crontabs_are_read_as_they_are_meant(sh: Settings) -> None:
+    file = "[queue.q]\nmax-bytes = '1Gi'\n[schedule.s]\ncron = 'CRON_TZ=Europe/Berlin 0 3 * * *'\npayload = 1.0\nmetadata.version = 2.0\npriority = 2.0"
+    sh.apply(file)
+    schedule = sh.schedule("s")
+    assert (sh.queue("q")["max_bytes"], schedule["cron"], schedule["time_zone"]) == (1 << 30, "0 3 * * *", "Europe/Berlin")
+    task = schedule["task"]
+    assert (base64.b64decode(task["payload"]), task["metadata"], task["priority"]) == (b"1.0", {"version": "2.0"}, 2)
+    assert sh.diff(file, code=DONE) == "No changes.\n"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("line", ["[queue.q{}]", "q{} = {{ a = 1 }}", "q{}.fair = true"])
+def test_too_many_objects_are_rejected_before_they_take_memory(line: str, tmp_path: Path) -> None:
+    (tmp_path / "file").write_text("[queue]\n" + "".join(line.format(number) + "\n" for number in range(600_000)))
+    script = 'ulimit -d 400000; exec "$0" settings diff file'
+    ran = subprocess.run(["sh", "-c", script, BINARY], cwd=tmp_path, env=environment(), capture_output=True, check=False)
+    assert ran.returncode == USAGE and b"more than 21000" in ran.stderr, ran
 
 
 def test_explicit_defaults_are_no_difference(sh: Settings) -> None:
@@ -243,6 +262,7 @@ MISTAKES = [
     ("[schedule.s]", "cron: missing"),
     ("[schedule.s]\ncron = '0 25 * * *'", "cron: "),
     ("[schedule.s]\ncron = '@daily'\ntime-zone = 'Berlin'", "time-zone: must be an IANA name"),
+    ("[schedule.s]\ncron = 'CRON_TZ=Asia/Tokyo @daily'\ntime-zone = 'UTC'", "time-zone: differs from the zone in the cron"),
     ("[schedule.s]\ncron = '@daily'\npayload-file = '-'", "reads no other files"),
     ("[schedule.s]\ncron = '@daily'\ndelay = 5", "delay: unknown key"),
     ("[schedule.s]\ncron = '@daily'\nclaim-timeout = -5", "claim-timeout: must not be negative"),
@@ -332,19 +352,19 @@ def test_settings_of_later_cluster_versions_are_rejected(start: Any) -> None:
     sh.apply(valid)
 
 
-def test_prune_needs_confirmation_and_keeps_what_is_not_the_files(sh: Settings, tmp_path: Path) -> None:
+def test_prune_needs_confirmation_and_keeps_what_is_not_the_files(sh: Settings, server: Server, tmp_path: Path) -> None:
     sh.apply(SAMPLE + "[queue.kept]\nrate-limit = '5/s'")
-    sh("schedule set shop.sync --cron @yearly --metadata app=shop")
+    call(server, "PutSchedule", {"name": "shop.sync", "cron": "@yearly", "task": {"metadata": {"app": "shop"}}})
     sh("queue pause mail")
     task, before, file = sh.submit(), sh.export(), "[queue.kept]\nrate-limit = '5/s'"
-    assert "shop" not in before and "[limit.kept" not in before
+    assert re.search(r'omits.*\n +\[schedule."shop.sync"\]', before) and "app = " not in before and "[limit.kept" not in before
     assert "belongs to the application shop" in sh.apply("[schedule.'shop.sync']\ncron = '@daily'", code=USAGE)
 
     for empty in ["", "# nothing\n[queue]\n"]:
         assert sh.apply(empty).endswith("No changes.\n")
         assert "has no queue" in sh.apply(empty, "--prune --yes", USAGE)
     unnamed = ["[queue.mail]", "[limit.calls]", "[schedule.nightly]"]
-    assert re.findall(r"\[.*\]", sh.diff(file, code=DONE)) == unnamed
+    assert re.findall(r"\[.*\]", sh.diff(file, code=DONE)) == [*unnamed, '[schedule."shop.sync"]']
     assert re.findall(r"^- (.*)", sh.apply(file, "--prune", USAGE), re.MULTILINE) == unnamed
     (tmp_path / "file").write_text(file)
     code, shown = at_terminal(sh, b"n\n", "settings", "apply", str(tmp_path / "file"), "--prune")

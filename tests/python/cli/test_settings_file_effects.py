@@ -9,7 +9,7 @@ from polling import until
 from servers import Server
 from test_cli import DONE, FAILED, USAGE
 from test_command_tree import at_terminal
-from test_settings_file import Settings
+from test_settings_file import Settings, call
 
 
 @pytest.fixture
@@ -48,9 +48,41 @@ def test_omitted_queue_or_retention_never_deletes_tasks(start: Any) -> None:
     sh.apply("[queue.mail]\nretention = '1d'")
     uuid = finish(sh)
     until(lambda: effects(sh, "[queue.mail]\nretention = 1") == ["would delete 1 finished task"])
-    assert "cannot change [queue.mail]" in sh.apply("[queue.mail]", "--yes", FAILED)
-    assert "cannot prune [queue.mail]" in sh.apply("[queue.other]", "--prune --yes", FAILED)
-    assert sh.listed("--status completed") == [uuid] and sh.queue("mail")["retention"] == 86_400
+    for file, attempts in ("[queue.mail]\nmax-attempts = 3", 3), ("[queue.other]", 0):
+        shown = sh.apply(file, "--prune --yes")
+        assert "[queue.mail] keeps its retention, because the default would delete 1 finished task" in shown
+        assert (sh.queue("mail")["retention"], sh.queue("mail")["default_max_attempts"]) == (86_400, attempts)
+        sh.diff(file, "--prune", DONE)
+    assert sh.listed("--status completed") == [uuid]
+
+
+def test_omitted_retention_is_kept_if_the_archives_size_limit_would_delete_tasks(start: Any) -> None:
+    server = start("--max-archive", "64KiB")
+    sh = Settings(server.port)
+    sh.apply("[queue.mail]\nretention = '90d'")
+    assert "retention = " in sh.diff("[queue.mail]")
+    tasks = call(server, "SubmitTasks", {"tasks": [{"queue": "mail", "metadata": {"note": "x" * 400}}] * 400})["tasks"]
+    call(server, "CompleteTasks", {"tasks": [{"uuid": task["uuid"]} for task in tasks]})
+    assert "oldest of 400 finished tasks, because the archive is full" in sh.apply("[queue.other]", "--prune --yes")
+    assert sh.queue("mail")["retention"] == 90 * 86_400
+
+
+def test_waiting_tasks_that_lose_their_order_or_a_limit_are_counted(sh: Settings) -> None:
+    limit = "[limit.calls]\nqueue = ['mail', 'sms']\namount = 5\n"
+    sh.apply("[queue.mail]\norder-by = 'account'\nmax-in-flight = 2\n" + limit)
+    assert effects(sh, "[queue.mail]") == []
+    for _ in range(3):
+        sh.submit("--metadata account=a")
+    lost = {"would no longer keep the current order of 3 waiting tasks", "would no longer restrict 3 waiting tasks by max-in-flight"}
+    assert set(effects(sh, "[queue.mail]")) == set(effects(sh, limit, "--prune")) == lost
+    assert effects(sh, limit.replace("'mail', ", "")) == ["would no longer restrict 3 waiting tasks of the queue mail"]
+
+
+def test_queues_that_have_never_had_a_task_are_named(sh: Settings) -> None:
+    sh.submit()
+    for table in "[queue.{}]\nmax-attempts = 1", "[limit.l]\nqueue = '{}'", "[schedule.s]\nevery = 60\npaused = true\nqueue = '{}'":
+        assert effects(sh, table.format("mial")) == ["the queue mial has had no tasks yet: did you mean mail?"]
+        assert effects(sh, table.format("mail")) == []
 
 
 def test_lower_limits_name_the_tenants_that_they_block(sh: Settings) -> None:

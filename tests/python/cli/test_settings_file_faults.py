@@ -73,6 +73,33 @@ def test_pauses_that_begin_during_an_apply_survive(server: Server) -> None:
     sh.diff(many(2), "--prune", DONE)
 
 
+def test_renamed_schedule_exists_before_its_predecessor_is_deleted(server: Server) -> None:
+    sh = Settings(server.port)
+    sh.apply("[schedule.a]\nevery = 60")
+    sh.apply("[schedule.b]\nevery = 60", "--prune --yes")
+    records = sorted(sh("audit")["records"], key=lambda record: record["time"])
+    assert [record["call"] for record in records] == ["PutSchedule", "PutSchedule", "DeleteSchedule"]
+
+
+def test_apply_waits_for_the_server_and_then_for_its_cluster_version(start: Any, tmp_path: Path) -> None:
+    server = start("--hold-version", "8")
+    server.stop()
+    (file := tmp_path / "file").write_text("[queue.q]\ntime-limit = 5")
+    command = [BINARY, "settings", "apply", file, "--wait", "5m", "--port", str(server.port)]
+    with open(tmp_path / "log", "wb") as log, subprocess.Popen(command, stderr=log, env=environment()) as apply:
+        try:
+            until(lambda: "retrying" in (tmp_path / "log").read_text())
+            server.start_again()
+            until(lambda: "cluster version" in (tmp_path / "log").read_text())
+            server.stop()
+            server.options = ()
+            server.start_again()
+            assert apply.wait(PATIENCE) == DONE
+        finally:
+            apply.kill()
+    assert Settings(server.port).queue("q")["time_limit"] == 5
+
+
 @pytest.mark.slow
 def test_changed_schedule_neither_loses_nor_repeats_a_tick(server: Server) -> None:
     sh, change = Settings(server.port), 0

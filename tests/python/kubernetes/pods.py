@@ -25,6 +25,7 @@ import threading
 import time
 import uuid
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from chart import NAMESPACE, container, documents, events, hooks, members_of, stateful_set
@@ -36,7 +37,6 @@ SUBNET = "198.18.7."
 SWITCH = 250
 CLIENT = 251
 FIRST_HOST = 10
-JOB_BACKOFF_SECONDS = 10
 # The shell sets the host's name, and then executes the program.
 BECOME = 'printf %s "$0" >/proc/sys/kernel/hostname && exec "$@"'
 
@@ -414,27 +414,21 @@ class Cluster:
         for doc in hooks(docs.values(), event):
             if doc["kind"] in ("Secret", "ConfigMap"):
                 self._store(doc)
-            elif doc["spec"].get("backoffLimit"):
+            elif "podFailurePolicy" in doc["spec"]:
                 self._run_retrying_job(doc)
             else:
                 self._run_hook_pod(doc)
 
     def _run_retrying_job(self, doc: dict) -> None:
-        """The StatefulSet's update finishes, and the client service gets an endpoint, only after the Job's first pod has failed."""
-        job, failures = doc["spec"], 0
-        [rule] = job["podFailurePolicy"]["rules"]
-        assert (rule["action"], rule["onExitCodes"]["operator"]) == ("Ignore", "NotIn"), f"not supported: {rule}"
-        deadline = time.monotonic() + min(job["activeDeadlineSeconds"], PATIENCE)
-        while True:
-            try:
-                return self._run_hook_pod(doc)
-            except HookError as error:
-                failures += error.code in rule["onExitCodes"]["values"]
-                if failures > job["backoffLimit"] or time.monotonic() > deadline:
-                    raise
+        """The StatefulSet's update finishes, and the client service gets an endpoint, only after the Job's pod has started.
+
+        Kubernetes would replace a failed pod after a growing delay, so the first one must succeed.
+        """
+        with ThreadPoolExecutor(1) as pool:
+            job = pool.submit(self._run_hook_pod, doc)
             self.roll()
             self._route_service(self.pods[0])
-            time.sleep(JOB_BACKOFF_SECONDS if failures else 0.25)
+            job.result()
 
     def _run_hook_pod(self, doc: dict) -> None:
         name, deadline = doc["metadata"]["name"], doc["spec"]["activeDeadlineSeconds"]

@@ -99,3 +99,12 @@ def test_job_waits_for_the_certificate_and_passes_the_network_policy() -> None:
     assert not certificate.get("optional")
     [rule] = [rule for rule in docs["NetworkPolicy", "corndogs"]["spec"]["ingress"] if rule["ports"] == [{"port": "grpc"}]]
     assert any(peer["podSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items() for peer in rule["from"])
+
+
+@pytest.mark.parametrize(("tag", "retries"), [("", 0), ("0.6.0", 1)])
+def test_job_waits_in_its_command_and_fails_at_the_first_conflict_unless_the_image_cannot_wait(tag: str, retries: int) -> None:
+    [job] = [doc for doc in documents({"settings": {"queue": {"mail": {}}}, "image": {"tag": tag}}).values() if "podFailurePolicy" in doc.get("spec", {})]
+    [container] = job["spec"]["template"]["spec"]["containers"]
+    assert {"name": "CORNDOGS_SETTINGS_WAIT", "value": f"{job['spec']['activeDeadlineSeconds']}s"} in container["env"]
+    assert job["spec"]["backoffLimit"] == retries
+    assert job["metadata"]["annotations"]["helm.sh/hook-delete-policy"] == "before-hook-creation"

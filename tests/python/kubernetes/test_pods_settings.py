@@ -93,3 +93,10 @@ def test_one_upgrade_enables_mutual_tls_raises_the_version_and_uses_its_new_sett
     cluster.upgrade(single(settings, tls={"client": {"secretName": "clients", "verifyClients": True}}, applySettings={"extraArgs": name}))
     cluster.flags = [*name, "--tls-ca", files / "ca.crt", "--tls-cert", files / "tls.crt", "--tls-key", files / "tls.key"]
     assert exported(cluster) == settings
+
+
+def test_conflict_with_the_clusters_data_fails_the_upgrade_at_the_first_try(cluster: pods.Cluster) -> None:
+    cluster.install(single({"limit": {"calls": {"by": "customer", "amount": 5}}}))
+    with pytest.raises(pods.HookError, match="by: cannot be changed") as raised:
+        cluster.upgrade(single({"limit": {"calls": {"by": "region", "amount": 5}}}))
+    assert raised.value.code == 2 and str(raised.value).count("cannot be changed") == 1

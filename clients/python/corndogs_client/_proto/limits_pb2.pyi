@@ -78,16 +78,18 @@ class PauseLimitRequest(_message.Message):
     def __init__(self, name: _Optional[str] = ..., key: _Optional[str] = ..., pause_for: _Optional[int] = ..., reason: _Optional[str] = ..., all_keys: bool = ...) -> None: ...
 
 class GetLimitsResponse(_message.Message):
-    __slots__ = ("limits", "uses", "preparing", "uncounted")
+    __slots__ = ("limits", "uses", "preparing", "uncounted", "is_name_taken")
     LIMITS_FIELD_NUMBER: _ClassVar[int]
     USES_FIELD_NUMBER: _ClassVar[int]
     PREPARING_FIELD_NUMBER: _ClassVar[int]
     UNCOUNTED_FIELD_NUMBER: _ClassVar[int]
+    IS_NAME_TAKEN_FIELD_NUMBER: _ClassVar[int]
     limits: _containers.RepeatedCompositeFieldContainer[Limit]
     uses: _containers.RepeatedCompositeFieldContainer[LimitUse]
     preparing: _containers.RepeatedScalarFieldContainer[str]
     uncounted: _containers.RepeatedCompositeFieldContainer[UncountedClaims]
-    def __init__(self, limits: _Optional[_Iterable[_Union[Limit, _Mapping]]] = ..., uses: _Optional[_Iterable[_Union[LimitUse, _Mapping]]] = ..., preparing: _Optional[_Iterable[str]] = ..., uncounted: _Optional[_Iterable[_Union[UncountedClaims, _Mapping]]] = ...) -> None: ...
+    is_name_taken: bool
+    def __init__(self, limits: _Optional[_Iterable[_Union[Limit, _Mapping]]] = ..., uses: _Optional[_Iterable[_Union[LimitUse, _Mapping]]] = ..., preparing: _Optional[_Iterable[str]] = ..., uncounted: _Optional[_Iterable[_Union[UncountedClaims, _Mapping]]] = ..., is_name_taken: bool = ...) -> None: ...
 
 class UncountedClaims(_message.Message):
     __slots__ = ("limit", "missing_key", "missing_cost", "last_uuid")

@@ -228,7 +228,7 @@ class GetQueueRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., max_groups: _Optional[int] = ..., after_group: _Optional[str] = ..., largest_first: bool = ...) -> None: ...
 
 class GetQueueResponse(_message.Message):
-    __slots__ = ("settings", "figures", "groups", "has_more_groups", "retention", "trimmed_retention", "accepts_rate_limit", "payload_retention", "max_payload", "retries")
+    __slots__ = ("settings", "figures", "groups", "has_more_groups", "retention", "trimmed_retention", "accepts_rate_limit", "payload_retention", "max_payload", "retries", "default_retention")
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     FIGURES_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
@@ -239,6 +239,7 @@ class GetQueueResponse(_message.Message):
     PAYLOAD_RETENTION_FIELD_NUMBER: _ClassVar[int]
     MAX_PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     RETRIES_FIELD_NUMBER: _ClassVar[int]
+    DEFAULT_RETENTION_FIELD_NUMBER: _ClassVar[int]
     settings: QueueSettings
     figures: QueueFigures
     groups: _containers.RepeatedCompositeFieldContainer[GroupFigures]
@@ -249,7 +250,18 @@ class GetQueueResponse(_message.Message):
     payload_retention: int
     max_payload: int
     retries: str
-    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., figures: _Optional[_Union[QueueFigures, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[GroupFigures, _Mapping]]] = ..., has_more_groups: bool = ..., retention: _Optional[int] = ..., trimmed_retention: _Optional[int] = ..., accepts_rate_limit: bool = ..., payload_retention: _Optional[int] = ..., max_payload: _Optional[int] = ..., retries: _Optional[str] = ...) -> None: ...
+    default_retention: DefaultRetention
+    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., figures: _Optional[_Union[QueueFigures, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[GroupFigures, _Mapping]]] = ..., has_more_groups: bool = ..., retention: _Optional[int] = ..., trimmed_retention: _Optional[int] = ..., accepts_rate_limit: bool = ..., payload_retention: _Optional[int] = ..., max_payload: _Optional[int] = ..., retries: _Optional[str] = ..., default_retention: _Optional[_Union[DefaultRetention, _Mapping]] = ...) -> None: ...
+
+class DefaultRetention(_message.Message):
+    __slots__ = ("retention", "payload_retention", "is_archive_full")
+    RETENTION_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_RETENTION_FIELD_NUMBER: _ClassVar[int]
+    IS_ARCHIVE_FULL_FIELD_NUMBER: _ClassVar[int]
+    retention: int
+    payload_retention: int
+    is_archive_full: bool
+    def __init__(self, retention: _Optional[int] = ..., payload_retention: _Optional[int] = ..., is_archive_full: bool = ...) -> None: ...
 
 class GroupFigures(_message.Message):
     __slots__ = ("group", "waiting", "in_flight", "delayed")

@@ -17,7 +17,7 @@ MISSED_TICKS_ALL: MissedTicks
 MISSED_TICKS_NONE: MissedTicks
 
 class PutScheduleRequest(_message.Message):
-    __slots__ = ("name", "cron", "time_zone", "paused", "missed", "task", "keep_pause")
+    __slots__ = ("name", "cron", "time_zone", "paused", "missed", "task", "keep_pause", "declared_by")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CRON_FIELD_NUMBER: _ClassVar[int]
     TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
@@ -25,6 +25,7 @@ class PutScheduleRequest(_message.Message):
     MISSED_FIELD_NUMBER: _ClassVar[int]
     TASK_FIELD_NUMBER: _ClassVar[int]
     KEEP_PAUSE_FIELD_NUMBER: _ClassVar[int]
+    DECLARED_BY_FIELD_NUMBER: _ClassVar[int]
     name: str
     cron: str
     time_zone: str
@@ -32,7 +33,8 @@ class PutScheduleRequest(_message.Message):
     missed: MissedTicks
     task: _corndogs_pb2.SubmitTaskRequest
     keep_pause: bool
-    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., missed: _Optional[_Union[MissedTicks, str]] = ..., task: _Optional[_Union[_corndogs_pb2.SubmitTaskRequest, _Mapping]] = ..., keep_pause: bool = ...) -> None: ...
+    declared_by: str
+    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., missed: _Optional[_Union[MissedTicks, str]] = ..., task: _Optional[_Union[_corndogs_pb2.SubmitTaskRequest, _Mapping]] = ..., keep_pause: bool = ..., declared_by: _Optional[str] = ...) -> None: ...
 
 class PutScheduleResponse(_message.Message):
     __slots__ = ("schedule",)
@@ -41,7 +43,7 @@ class PutScheduleResponse(_message.Message):
     def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ...) -> None: ...
 
 class Schedule(_message.Message):
-    __slots__ = ("name", "cron", "time_zone", "paused", "missed", "task", "next_tick", "last_tick", "last_task_uuid", "submitted", "skipped", "next_ticks", "last_skipped", "skip_reason", "recent", "last_success", "consecutive_failures", "failed_attempts")
+    __slots__ = ("name", "cron", "time_zone", "paused", "missed", "task", "next_tick", "last_tick", "last_task_uuid", "submitted", "skipped", "next_ticks", "last_skipped", "skip_reason", "recent", "last_success", "consecutive_failures", "failed_attempts", "declared_by", "author", "is_author_denied", "is_paused_by_file")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CRON_FIELD_NUMBER: _ClassVar[int]
     TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
@@ -60,6 +62,10 @@ class Schedule(_message.Message):
     LAST_SUCCESS_FIELD_NUMBER: _ClassVar[int]
     CONSECUTIVE_FAILURES_FIELD_NUMBER: _ClassVar[int]
     FAILED_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    DECLARED_BY_FIELD_NUMBER: _ClassVar[int]
+    AUTHOR_FIELD_NUMBER: _ClassVar[int]
+    IS_AUTHOR_DENIED_FIELD_NUMBER: _ClassVar[int]
+    IS_PAUSED_BY_FILE_FIELD_NUMBER: _ClassVar[int]
     name: str
     cron: str
     time_zone: str
@@ -78,7 +84,11 @@ class Schedule(_message.Message):
     last_success: int
     consecutive_failures: int
     failed_attempts: int
-    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., missed: _Optional[_Union[MissedTicks, str]] = ..., task: _Optional[_Union[_corndogs_pb2.SubmitTaskRequest, _Mapping]] = ..., next_tick: _Optional[int] = ..., last_tick: _Optional[int] = ..., last_task_uuid: _Optional[str] = ..., submitted: _Optional[int] = ..., skipped: _Optional[int] = ..., next_ticks: _Optional[_Iterable[int]] = ..., last_skipped: _Optional[int] = ..., skip_reason: _Optional[str] = ..., recent: _Optional[_Iterable[_Union[ScheduleOutcome, _Mapping]]] = ..., last_success: _Optional[int] = ..., consecutive_failures: _Optional[int] = ..., failed_attempts: _Optional[int] = ...) -> None: ...
+    declared_by: str
+    author: str
+    is_author_denied: bool
+    is_paused_by_file: bool
+    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., missed: _Optional[_Union[MissedTicks, str]] = ..., task: _Optional[_Union[_corndogs_pb2.SubmitTaskRequest, _Mapping]] = ..., next_tick: _Optional[int] = ..., last_tick: _Optional[int] = ..., last_task_uuid: _Optional[str] = ..., submitted: _Optional[int] = ..., skipped: _Optional[int] = ..., next_ticks: _Optional[_Iterable[int]] = ..., last_skipped: _Optional[int] = ..., skip_reason: _Optional[str] = ..., recent: _Optional[_Iterable[_Union[ScheduleOutcome, _Mapping]]] = ..., last_success: _Optional[int] = ..., consecutive_failures: _Optional[int] = ..., failed_attempts: _Optional[int] = ..., declared_by: _Optional[str] = ..., author: _Optional[str] = ..., is_author_denied: bool = ..., is_paused_by_file: bool = ...) -> None: ...
 
 class CheckScheduleRequest(_message.Message):
     __slots__ = ("schedule",)

@@ -17,6 +17,7 @@ pub mod records;
 pub mod rules;
 pub mod schedule;
 pub mod schedule_outcomes;
+pub mod schedule_source;
 pub mod steps;
 pub(crate) mod tasks;
 pub mod workflows;

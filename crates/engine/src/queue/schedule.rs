@@ -10,7 +10,7 @@ use super::base::step::{Step, parse_uuid, reject};
 use super::base::{document, lookup};
 use super::limits::byte_limit;
 use super::tasks::submit::{self, SubmitPlan};
-use super::{Outcome, Rejection, TaskRow, schedule_outcomes};
+use super::{Outcome, Rejection, TaskRow, schedule_outcomes, schedule_source};
 use crate::now::Now;
 use crate::proto::durable::{
     DeleteSchedule, PlanTick, PutSchedule, RunSchedule, Schedule, Submit, Tick,
@@ -57,7 +57,12 @@ pub(super) fn put(view: &impl View, now: Now, put: PutSchedule) -> Result<Step, 
         (submit.queue_max_attempts, submit.queue_backoff) = (None, None);
     }
     let generation = now.wall_ns.max(0).unsigned_abs();
-    match find(view, &put.name)? {
+    let before = find(view, &put.name)?;
+    match view.has(version::SCHEDULE_SOURCES) {
+        true => schedule_source::resolve(before.as_ref(), &mut schedule, put.keeps_pause),
+        false => (schedule.declared_by, schedule.is_paused_by_file) = (String::new(), false),
+    }
+    match before {
         Some(before) => {
             if view.has(version::SCHEDULE_CHANGES) {
                 schedule.is_paused |= put.keeps_pause && before.is_paused;
@@ -189,7 +194,10 @@ pub(super) fn tick(view: &impl View, now: Now, tick: Tick) -> Result<Step, Store
             (Outcome::Task(None), Vec::new())
         }
         None => {
-            let reason = "no node could handle it in time";
+            let reason = match tick.is_author_denied && view.has(version::SCHEDULE_SOURCES) {
+                true => "its author was no longer authorized to submit to its queue",
+                false => "no node could handle it in time",
+            };
             record_skip(view, &mut schedule, tick.tick_ns, reason);
             (Outcome::Task(None), Vec::new())
         }

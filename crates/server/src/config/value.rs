@@ -87,10 +87,10 @@ pub fn parse_size(text: &str) -> Result<usize, String> {
     let (count, unit) = split_number(text.trim()).ok_or_else(reason)?;
     let unit: u64 = match &*unit.trim().to_ascii_lowercase() {
         "" | "b" => 1,
-        "kib" => 1 << 10,
-        "mib" => 1 << 20,
-        "gib" => 1 << 30,
-        "tib" => 1 << 40,
+        "kib" | "ki" => 1 << 10,
+        "mib" | "mi" => 1 << 20,
+        "gib" | "gi" => 1 << 30,
+        "tib" | "ti" => 1 << 40,
         "k" | "kb" | "m" | "mb" | "g" | "gb" | "t" | "tb" => {
             return Err(format!("{}; units such as KB are ambiguous", reason()));
         }

@@ -144,6 +144,18 @@ pub fn format_schedule(schedule: Option<&Schedule>) -> String {
             },
         ),
     ];
+    if !schedule.declared_by.is_empty() {
+        pairs.push(("declared_by", escape_control(&schedule.declared_by)));
+    }
+    if !schedule.author.is_empty() {
+        let denial = match schedule.is_author_denied {
+            true => {
+                " (may no longer submit to the queue, so ticks are skipped; declare the schedule again)"
+            }
+            false => "",
+        };
+        pairs.push(("author", escape_name(&schedule.author) + denial));
+    }
     if schedule.last_skipped != 0 {
         let why = match schedule.skip_reason.as_str() {
             "" => String::new(),

@@ -16,6 +16,7 @@ use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::name_hints;
 use crate::config::value::parse_seconds;
 use crate::proto::v1alpha1::{MissedTicks, PutScheduleRequest, SubmitTaskRequest};
+use crate::queue::schedule_source::{COMMAND, UNCHANGED};
 
 /// How many upcoming ticks are shown after a change, so that the user can check the cron expression.
 const SHOWN_TICKS: i32 = 5;
@@ -94,6 +95,7 @@ impl ScheduleFlags {
             missed: missed.into(),
             task: Some(task),
             keep_pause: false,
+            declared_by: COMMAND.to_owned(),
         })
     }
 }
@@ -302,6 +304,7 @@ async fn modify(
         missed: schedule.missed,
         task: schedule.task,
         keep_pause: false,
+        declared_by: UNCHANGED.to_owned(),
     };
     change(&mut request)?;
     save(client, request).await

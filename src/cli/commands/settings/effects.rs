@@ -1,6 +1,6 @@
 //! Describes what a change would do to the current tasks and tenants.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_name;
@@ -8,63 +8,49 @@ use corndogs_console::timestamp::format_timestamp;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::objects::{CONCURRENT_CALLS, Kind, Settings};
-use super::plan::{Action, Change, Plan};
+use super::plan::{Change, KeyChange, Plan};
+use super::retention;
+use super::tasks::{PAGE_SIZE, ago, count, get_queue, list_tasks};
 use crate::cli::commands::limit::fetch_limits;
-use crate::cli::connection::client::{ClientFlags, TaskService};
-use crate::cli::flags::filter::DEAD;
-use crate::clock;
+use crate::cli::connection::client::ClientFlags;
+use crate::cli::connection::unknown_queue::{fetch_used_queues, has_had_tasks};
+use crate::cli::output::name_hints::did_you_mean;
 use crate::proto::durable;
 use crate::proto::v1alpha1::{
-    GetQueueRequest, GetQueueResponse, Limit, ListTasksRequest, ListedTask, QueueSettings, Task,
-    TaskFilter,
+    GetQueueResponse, Limit, ListedTask, QueueSettings, Task, TaskFilter,
 };
+use crate::queue::schedule_source::APPLICATION;
 use crate::store::keyed_limits;
 use crate::store::rows::group_key;
 
-/// The largest page of tasks, groups or keys.
-const PAGE_SIZE: i32 = 1000;
-/// After this many pages of tasks, a count is a lower bound.
-const MAX_PAGES: usize = 10;
 /// How many groups or keys a sentence names.
 const MAX_NAMED: usize = 5;
+/// Each suggestion compares a name with all queues.
+const MAX_CHANGES_WITH_SUGGESTIONS: usize = 1000;
 
-/// Adds the effects to the changes that `is_wanted` accepts. Fails if a retention that the file omits would delete tasks.
-pub async fn add(
-    client: &ClientFlags,
-    plan: &mut Plan,
-    is_wanted: impl Fn(&Change) -> bool,
-) -> Result<(), CommandError> {
-    let changes = plan
-        .changes
-        .iter_mut()
-        .filter(|change| resets_retention(change) || is_wanted(change));
-    let changes: Vec<&mut Change> = changes.collect();
-    if changes.is_empty() {
+/// Adds the effects to all changes.
+pub async fn add(client: &ClientFlags, plan: &mut Plan) -> Result<(), CommandError> {
+    if plan.changes.is_empty() {
         return Ok(());
     }
     let cluster = Cluster {
         client,
         current: &plan.current,
         wanted: &plan.wanted,
-        defaults: get_queue(client, &clock::random_uuid().to_string(), 0)
-            .await
-            .ok(),
+        used_queues: fetch_used_queues(client).await,
+        suggests_names: plan.changes.len() <= MAX_CHANGES_WITH_SUGGESTIONS,
     };
-    let described = stream::iter(changes).map(|change| cluster.describe(change));
+    let described = stream::iter(&mut plan.changes).map(|change| cluster.describe(change));
     described.buffered(CONCURRENT_CALLS).try_collect().await
-}
-
-fn resets_retention(change: &Change) -> bool {
-    let mut keys = change.keys.iter();
-    keys.any(|one| one.key.ends_with("retention") && one.new.is_none())
 }
 
 struct Cluster<'a> {
     client: &'a ClientFlags,
     current: &'a Settings,
     wanted: &'a Settings,
-    /// A queue without settings, which shows the server's defaults, unless the caller may not read it.
-    defaults: Option<GetQueueResponse>,
+    /// Queues that have had tasks. With very many, some are missing.
+    used_queues: BTreeSet<String>,
+    suggests_names: bool,
 }
 
 impl Cluster<'_> {
@@ -74,11 +60,9 @@ impl Cluster<'_> {
             Kind::Queue => {
                 let new = self.wanted.queue(name);
                 let old = get_queue(self.client, name, PAGE_SIZE).await?;
-                change.effects = self.deletions(&old, &new).await?;
+                change.effects = retention::deletions(self.client, &old, &new).await?;
                 change.deletes_tasks = !change.effects.is_empty();
-                if change.deletes_tasks && resets_retention(change) {
-                    self.reject_implied_deletions(change, &old, &new).await?;
-                }
+                change.effects.extend(lifted_restrictions(&old, change));
                 change.effects.extend(rejected_submits(&old, &new));
                 change.effects.extend(self.running_tasks(&old, &new).await?);
                 let limit = format!("{name}-rate-limit");
@@ -86,107 +70,78 @@ impl Cluster<'_> {
                     change.effects.extend(self.blocked_keys(&limit).await?);
                 }
             }
-            Kind::Limit => change.effects = self.blocked_keys(name).await?,
-            Kind::Schedule => change.effects.extend(self.next_tick(name)),
+            Kind::Limit => {
+                change.effects = self.blocked_keys(name).await?;
+                change.effects.extend(self.released_queues(name).await?);
+            }
+            Kind::Schedule => {
+                change.effects.extend(self.next_tick(name));
+                change.effects.extend(self.takeover(name));
+            }
         }
+        let unused = self.unused_queues(change).await?;
+        change.effects.extend(unused);
         Ok(())
     }
 
-    /// Only a retention that the file states may delete tasks, because a missing one may be a mistake, or a truncated file.
-    async fn reject_implied_deletions(
-        &self,
-        change: &Change,
-        old: &GetQueueResponse,
-        new: &QueueSettings,
-    ) -> Result<(), CommandError> {
-        let mut reset = self.current.queue(&new.queue);
-        if new.retention == 0 {
-            reset.retention = 0;
-        }
-        if new.payload_retention == 0 {
-            reset.payload_retention = 0;
-        }
-        let deletions = self.deletions(old, &reset).await?;
-        if deletions.is_empty() {
-            return Ok(());
-        }
-        let verb = if change.action == Action::Remove {
-            "prune"
-        } else {
-            "change"
-        };
-        Err(CommandError::Failed(format!(
-            "cannot {verb} {}, because the default retention {}; nothing was done\n\
-             hint: name the queue in the file, with the retention that it should have",
-            change.id,
-            deletions.join(", and ")
-        )))
-    }
-
-    async fn deletions(
-        &self,
-        old: &GetQueueResponse,
-        new: &QueueSettings,
-    ) -> Result<Vec<String>, CommandError> {
-        // These retentions include the server's defaults. Unknown defaults are assumed to be the shortest.
-        let (archive, payloads) = self
-            .defaults
-            .as_ref()
-            .map_or((1, 0), |all| (all.retention, all.payload_retention));
-        let resolve = |new: i64, own: i64, effective: i64, default: i64| match (new, own) {
-            (0, 0) => effective,
-            (0, _) => default,
-            _ => new.max(0),
-        };
-        let forever_if_zero = |seconds| if seconds == 0 { i64::MAX } else { seconds };
-        let own = self.current.queue(&new.queue);
-        let retention = resolve(new.retention, own.retention, old.retention, archive);
-        let payload_retention = resolve(
-            new.payload_retention,
-            own.payload_retention,
-            old.payload_retention,
-            payloads,
-        );
-        let mut effects = Vec::new();
-        for (what, is_dead, before, after) in [
-            (
-                "",
-                false,
-                forever_if_zero(old.retention),
-                forever_if_zero(retention),
-            ),
-            (
-                "the kept payloads of ",
-                false,
-                old.payload_retention,
-                payload_retention,
-            ),
-            (
-                "",
-                true,
-                forever_if_zero(own.dead_retention),
-                forever_if_zero(new.dead_retention),
-            ),
-        ] {
-            if after >= before {
-                continue;
+    /// Warns about newly named queues that have never had a task, most of which are typos.
+    async fn unused_queues(&self, change: &Change) -> Result<Vec<String>, CommandError> {
+        let (id, mut effects) = (&change.id, Vec::new());
+        let named = self.current.keys(id).map(|_| self.current.queues_of(id));
+        let mut queues = self.wanted.queues_of(id);
+        queues.retain(|queue| {
+            !self.used_queues.contains(queue) && !named.iter().flatten().any(|one| one == queue)
+        });
+        for queue in queues {
+            let candidates = self.used_queues.iter().filter(|_| self.suggests_names);
+            let meant = did_you_mean(&queue, candidates.cloned());
+            // A schedule is often the only source of its queue's tasks.
+            let is_expected = id.kind == Kind::Schedule && meant.is_empty();
+            if !is_expected && !has_had_tasks(self.client, &queue).await? {
+                effects.push(format!(
+                    "the queue {} has had no tasks yet{meant}",
+                    escape_name(&queue)
+                ));
             }
-            let filter = TaskFilter {
-                queue: new.queue.clone(),
-                current_state: if is_dead { DEAD } else { "" }.to_owned(),
-                is_archived: Some(!is_dead),
-                updated_from: ago(before),
-                updated_before: ago(after),
-                ..TaskFilter::default()
-            };
-            let (tasks, has_more) = self.list(filter).await?;
-            let kind = if is_dead { "dead" } else { "finished" };
-            effects.extend(
-                count(tasks.len(), has_more, kind)
-                    .map(|tasks| format!("would delete {what}{tasks}")),
-            );
         }
         Ok(effects)
+    }
+
+    /// The waiting tasks of the queues that a limit no longer names.
+    async fn released_queues(&self, name: &str) -> Result<Vec<String>, CommandError> {
+        let mut effects = Vec::new();
+        if let (Some(old), Some(new)) =
+            (self.current.limits.get(name), self.wanted.limits.get(name))
+        {
+            for queue in old
+                .queues
+                .iter()
+                .filter(|queue| !new.queues.contains(queue))
+            {
+                let tasks = count_waiting(&get_queue(self.client, queue, 0).await?);
+                let queue = escape_name(queue);
+                effects.extend(
+                    tasks.map(|tasks| {
+                        format!("would no longer restrict {tasks} of the queue {queue}")
+                    }),
+                );
+            }
+        }
+        Ok(effects)
+    }
+
+    fn takeover(&self, name: &str) -> Option<String> {
+        let old = self.current.schedules.get(name)?;
+        self.wanted.schedules.get(name)?;
+        if old.is_author_denied {
+            let author = escape_name(&old.author);
+            return Some(format!(
+                "would take the schedule over from {author}, who may no longer submit its tasks"
+            ));
+        }
+        (old.declared_by == APPLICATION).then(|| {
+            "would take the schedule over from an application, which may change it back".to_owned()
+        })
     }
 
     async fn running_tasks(
@@ -308,44 +263,32 @@ impl Cluster<'_> {
             is_in_flight: Some(true),
             ..TaskFilter::default()
         };
-        self.list(filter).await
-    }
-
-    /// Returns the matching tasks, and whether there may be more.
-    async fn list(&self, filter: TaskFilter) -> Result<(Vec<ListedTask>, bool), CommandError> {
-        let mut request = ListTasksRequest {
-            filter: Some(filter),
-            page_size: PAGE_SIZE,
-            ..ListTasksRequest::default()
-        };
-        let mut tasks = Vec::new();
-        for _ in 0..MAX_PAGES {
-            let page = self
-                .client
-                .read(request.clone(), TaskService::list_tasks)
-                .await?;
-            tasks.extend(page.tasks);
-            if page.next_page_token.is_empty() {
-                return Ok((tasks, false));
-            }
-            request.page_token = page.next_page_token;
-        }
-        Ok((tasks, true))
+        list_tasks(self.client, filter).await
     }
 }
 
-async fn get_queue(
-    client: &ClientFlags,
-    queue: &str,
-    max_groups: i32,
-) -> Result<GetQueueResponse, CommandError> {
-    let request = GetQueueRequest {
-        queue: queue.to_owned(),
-        max_groups,
-        largest_first: true,
-        ..GetQueueRequest::default()
+fn count_waiting(queue: &GetQueueResponse) -> Option<String> {
+    let waiting = queue.figures.as_ref()?.waiting;
+    count(usize::try_from(waiting).unwrap_or(0), false, "waiting")
+}
+
+/// The ordering and the limits that the waiting tasks would lose.
+fn lifted_restrictions(old: &GetQueueResponse, change: &Change) -> Vec<String> {
+    let Some(tasks) = count_waiting(old) else {
+        return Vec::new();
     };
-    client.read(request, TaskService::get_queue).await
+    let effect = |KeyChange { key, old, new }: &KeyChange| match (key.as_str(), old, new) {
+        ("order-by", Some(_), _) => {
+            Some(format!("would no longer keep the current order of {tasks}"))
+        }
+        (
+            "max-in-flight" | "max-in-flight-per-group" | "rate-limit" | "max-claims-per-s",
+            Some(_),
+            None,
+        ) => Some(format!("would no longer restrict {tasks} by {key}")),
+        _ => None,
+    };
+    change.keys.iter().filter_map(effect).collect()
 }
 
 fn rejected_submits(old: &GetQueueResponse, new: &QueueSettings) -> Vec<String> {
@@ -388,21 +331,6 @@ fn is_lower(before: i64, after: i64) -> bool {
 
 fn is_reached(used: i64, before: i64, after: i64) -> bool {
     is_lower(before, after) && used >= after
-}
-
-fn ago(seconds: i64) -> i64 {
-    let length_ns = seconds.saturating_mul(1_000_000_000);
-    clock::wall_ns().saturating_sub(length_ns).max(1)
-}
-
-fn count(tasks: usize, has_more: bool, kind: &str) -> Option<String> {
-    match (tasks, has_more) {
-        (0, false) => None,
-        (0, true) => Some(format!("an unknown number of {kind} tasks")),
-        (1, false) => Some(format!("1 {kind} task")),
-        (_, false) => Some(format!("{tasks} {kind} tasks")),
-        (_, true) => Some(format!("at least {tasks} {kind} tasks")),
-    }
 }
 
 /// The tasks, or their costs in `unit`, for each value of the metadata keys `by`.

@@ -9,6 +9,7 @@ use clap::{Args, FromArgMatches};
 use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_control, escape_name};
 use toml::de::DeTable;
+use toml_parser::lexer::TokenKind;
 
 use super::flag_table::{FlagTable, KeyOffsets, Problem, fold};
 use super::objects::{Id, Kind};
@@ -22,6 +23,8 @@ use crate::reload::normalize_text;
 pub const MAX_FILE_BYTES: usize = 32 << 20;
 /// As many as a cluster can have: 10,000 queues with settings, 1,000 limits and 10,000 schedules.
 const MAX_OBJECTS: usize = 21_000;
+/// No object needs more tables and lists than this, and the parser needs over a kilobyte for each table.
+const MAX_TABLES_PER_OBJECT: usize = 12;
 const MAX_REPORTED_PROBLEMS: usize = 20;
 /// Longer lines of an error message are truncated, because they quote the file.
 const MAX_MESSAGE_CHARS: usize = 500;
@@ -110,15 +113,21 @@ impl SettingsFile {
             CommandError::Usage(format!("{name} is invalid; nothing was done\n{why}"))
         };
         let text = decode(bytes).map_err(invalid)?;
+        let too_many = || {
+            invalid(format!(
+                "it has more than {MAX_OBJECTS} queues, limits and schedules, which is the most that a cluster can have"
+            ))
+        };
+        if estimate_tables(&text) > MAX_OBJECTS * MAX_TABLES_PER_OBJECT {
+            return Err(too_many());
+        }
         let sections = DeTable::parse(&text).map_err(|_| invalid(describe_syntax_error(&text)))?;
         let sections = sections.into_inner();
         let tables = sections
             .values()
             .filter_map(|section| section.get_ref().as_table());
         if tables.map(DeTable::len).sum::<usize>() > MAX_OBJECTS {
-            return Err(invalid(format!(
-                "it has more than {MAX_OBJECTS} queues, limits and schedules, which is the most that a cluster can have"
-            )));
+            return Err(too_many());
         }
         let (mut file, mut problems) = (Self::default(), Vec::new());
         for (key, section) in &sections {
@@ -250,6 +259,25 @@ impl SettingsFile {
         }
         Err(CommandError::Usage(message))
     }
+}
+
+/// Counts the tables and lists without building them. Neighboring keys such as `for.a` and `for.b` share one.
+fn estimate_tables(text: &str) -> usize {
+    let (mut tables, mut word, mut last_prefix, mut is_value) = (0, "", "", false);
+    for token in toml_parser::Source::new(text).lex() {
+        match token.kind() {
+            TokenKind::LeftSquareBracket => tables += 1,
+            TokenKind::LeftCurlyBracket => (tables, is_value) = (tables + 1, false),
+            TokenKind::Equals => is_value = true,
+            TokenKind::Newline | TokenKind::Comma => is_value = false,
+            TokenKind::Dot if !is_value && word != last_prefix => {
+                (tables, last_prefix) = (tables + 1, word)
+            }
+            TokenKind::Dot | TokenKind::Whitespace => {}
+            _ => word = &text[token.span().start()..token.span().end()],
+        }
+    }
+    tables
 }
 
 fn line_after(before: &[u8]) -> usize {

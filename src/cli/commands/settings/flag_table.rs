@@ -163,7 +163,7 @@ fn add_words(
                     ));
                 }
                 let pair = match flag {
-                    "metadata" => serde_json::json!([key, to_text(value)?]).to_string(),
+                    "metadata" => serde_json::json!([key, to_exact_text(value)?]).to_string(),
                     _ => format!("{key}={}", to_text(value)?),
                 };
                 add(Some(pair), at);
@@ -190,9 +190,20 @@ fn add_words(
             "false" => {}
             _ => return Err((at, "must be true or false".to_owned())),
         },
+        (Shape::Single, _) if ["payload", "unique-key"].contains(&flag) => {
+            add(Some(to_exact_text(value)?), at)
+        }
         (Shape::Single, _) => add(Some(to_text(value)?), at),
     }
     Ok(())
+}
+
+/// Keeps the digits of a decimal number, such as the version `2.0`. The chart rejects numbers in these keys.
+fn to_exact_text(value: &Spanned<DeValue>) -> Result<String, Problem> {
+    match value.get_ref() {
+        DeValue::Float(number) => Ok(number.as_str().to_owned()),
+        _ => to_text(value),
+    }
 }
 
 fn to_text(value: &Spanned<DeValue>) -> Result<String, Problem> {

@@ -70,7 +70,7 @@ impl Keys {
     pub fn of_schedule(schedule: &Schedule) -> Self {
         let mut keys = Self::default();
         keys.add("cron", schedule.cron.as_str());
-        keys.add_unless_default("time-zone", time_zone(schedule).to_owned());
+        keys.add_unless_default("time-zone", time_zone(&schedule.time_zone).to_owned());
         match schedule.missed() {
             MissedTicks::Last => {}
             MissedTicks::All => keys.add("missed", "all"),
@@ -159,10 +159,10 @@ impl Keys {
 }
 
 /// A schedule's time zone, which is empty for UTC.
-pub fn time_zone(schedule: &Schedule) -> &str {
-    match schedule.time_zone.eq_ignore_ascii_case("UTC") {
+pub fn time_zone(name: &str) -> &str {
+    match name.eq_ignore_ascii_case("UTC") {
         true => "",
-        false => &schedule.time_zone,
+        false => name,
     }
 }
 

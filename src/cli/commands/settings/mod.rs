@@ -11,9 +11,12 @@ mod permissions;
 mod plan;
 mod replica;
 mod report;
+mod retention;
+mod tasks;
 mod writes;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use corndogs_console::CommandError;
@@ -22,10 +25,18 @@ use corndogs_console::notice::print_note;
 use self::file::{MAX_FILE_BYTES, SettingsFile};
 use self::objects::Settings;
 use self::permissions::Permissions;
-use self::plan::{Action, Plan};
+use self::plan::{Action, Plan, Reach};
 use crate::cli::connection::client::{ClientFlags, MutationFlags};
 use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
+use crate::clock;
+use crate::config::value::parse_duration;
+
+/// The Helm chart uses this instead of `--wait`, which an image of 0.6.0 would reject.
+const WAIT_VARIABLE: &str = "CORNDOGS_SETTINGS_WAIT";
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// Every rejection that an upgrade of the nodes will end has these words.
+const TOO_EARLY_PHRASE: &str = "cluster version";
 
 verbs! {
     /// Export, compare and apply a file of queues, limits and schedules
@@ -41,7 +52,7 @@ verbs! {
 
 /// Print all queue settings, limits and schedules as a settings file
 ///
-/// Schedules that an application declares in its code are omitted.
+/// Schedules that applications have declared are omitted, and listed on stderr.
 #[derive(Debug, Args)]
 pub struct ExportSettings {
     #[command(flatten)]
@@ -51,7 +62,18 @@ pub struct ExportSettings {
 impl ExportSettings {
     async fn run(mut self) -> Result<CommandOutput, CommandError> {
         let permissions = connect(&mut self.client).await?;
-        let text = Settings::fetch(&self.client, &permissions).await?.to_toml();
+        let settings = Settings::fetch(&self.client, &permissions).await?;
+        let text = settings.to_toml();
+        let omitted: Vec<_> = settings
+            .application_schedules()
+            .map(|id| format!("\n    {id}"))
+            .collect();
+        if !omitted.is_empty() {
+            print_note(&format!(
+                "the export omits the schedules that applications have declared:{}",
+                omitted.concat()
+            ));
+        }
         if !permissions.reads_everything() {
             print_note("the export is incomplete, because you lack the role read on some queues");
         }
@@ -75,25 +97,21 @@ impl ExportSettings {
 struct FileFlags {
     /// The settings file; - reads stdin.
     file: PathBuf,
-    /// Also remove the limits, schedules and queue settings that the file does not name. Applications' own schedules, pauses of queues,
-    /// and tasks are kept.
-    #[arg(long)]
-    prune: bool,
+    #[command(flatten)]
+    reach: Reach,
 }
 
 impl FileFlags {
-    async fn plan(&self, client: &mut ClientFlags) -> Result<(Plan, Permissions), CommandError> {
+    fn read(&self) -> Result<SettingsFile, CommandError> {
         let file = SettingsFile::read(&self.file)?;
-        if self.prune && file.ids().next().is_none() {
+        if self.reach.prune && file.ids().next().is_none() {
             return Err(CommandError::Usage(
                 "the file has no queue, limit or schedule, so --prune would remove all of them; nothing was done\n\
                  hint: check that the file is complete"
                     .to_owned(),
             ));
         }
-        let permissions = connect(client).await?;
-        let plan = Plan::new(client, &permissions, &file, self.prune).await?;
-        Ok((plan, permissions))
+        Ok(file)
     }
 }
 
@@ -118,8 +136,10 @@ pub struct DiffSettings {
 
 impl DiffSettings {
     async fn run(mut self) -> Result<CommandOutput, CommandError> {
-        let (mut plan, _) = self.file.plan(&mut self.client).await?;
-        effects::add(&self.client, &mut plan, |_| true).await?;
+        let file = self.file.read()?;
+        let permissions = connect(&mut self.client).await?;
+        let mut plan = Plan::new(&self.client, &permissions, &file, &self.file.reach).await?;
+        effects::add(&self.client, &mut plan).await?;
         let mut output = self.client.render(&plan, report::format_diff)?;
         output.has_differences = !plan.changes.is_empty();
         Ok(output)
@@ -129,28 +149,26 @@ impl DiffSettings {
 /// Change queues, limits and schedules to match a settings file
 ///
 /// Nothing changes unless the whole file is valid. In the objects that the file names, omitted keys return to their defaults. Whatever
-/// is paused stays paused. If --prune would remove something, it requires confirmation or --yes.
+/// an operator has paused stays paused, and an omitted retention is kept if the default would delete something. If --prune would remove something, it requires confirmation or --yes.
 #[derive(Debug, Args)]
 pub struct ApplySettings {
     #[command(flatten)]
     file: FileFlags,
     #[command(flatten)]
     confirmation: ConfirmationFlag,
+    /// Keep trying for this long while the cluster is unreachable, rejects the token, or lacks a cluster version that the file needs. A
+    /// mistake or a conflict fails immediately [default: the environment variable CORNDOGS_SETTINGS_WAIT, else 0].
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    wait: Option<Duration>,
     #[command(flatten)]
     client: ClientFlags,
 }
 
 impl ApplySettings {
     async fn run(mut self) -> Result<CommandOutput, CommandError> {
-        let (mut plan, permissions) = self.file.plan(&mut self.client).await?;
-        plan.authorize(&permissions)?;
+        let plan = self.await_plan().await?;
         let asks = self.confirmation.should_ask();
         let removes = plan.count(Action::Remove) > 0;
-        let shows_diff = asks || (removes && !self.confirmation.yes);
-        effects::add(&self.client, &mut plan, |change| {
-            shows_diff || change.action == Action::Remove
-        })
-        .await?;
         let deletes_tasks = plan.changes.iter().any(|change| change.deletes_tasks);
         if asks && (removes || deletes_tasks) {
             confirm(&format!("{}Continue?", report::format_diff(&plan)))?;
@@ -163,5 +181,42 @@ impl ApplySettings {
         let client = MutationFlags::from(self.client);
         writes::send_all(&client, &plan.writes, plan.cluster_version).await?;
         client.render(&plan, report::format_applied)
+    }
+
+    async fn await_plan(&mut self) -> Result<Plan, CommandError> {
+        let (file, mut reported) = (self.file.read()?, String::new());
+        let deadline = clock::monotonic().saturating_add(self.wait()?);
+        loop {
+            let why = match self.plan(&file).await {
+                Err(CommandError::Failed(why)) if clock::monotonic() < deadline => why,
+                Err(CommandError::Usage(why))
+                    if clock::monotonic() < deadline && why.contains(TOO_EARLY_PHRASE) =>
+                {
+                    why
+                }
+                result => return result,
+            };
+            if why != reported {
+                print_note(&format!("retrying: {why}"));
+                reported = why;
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    fn wait(&self) -> Result<Duration, CommandError> {
+        match (self.wait, std::env::var(WAIT_VARIABLE)) {
+            (None, Ok(text)) if !text.is_empty() => parse_duration(&text)
+                .map_err(|why| CommandError::Usage(format!("{WAIT_VARIABLE}: {why}"))),
+            (wait, _) => Ok(wait.unwrap_or_default()),
+        }
+    }
+
+    async fn plan(&mut self, file: &SettingsFile) -> Result<Plan, CommandError> {
+        let permissions = connect(&mut self.client).await?;
+        let mut plan = Plan::new(&self.client, &permissions, file, &self.file.reach).await?;
+        plan.authorize(&permissions)?;
+        effects::add(&self.client, &mut plan).await?;
+        Ok(plan)
     }
 }

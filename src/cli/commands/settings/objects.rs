@@ -16,6 +16,7 @@ use crate::cli::connection::client::{ClientFlags, ScheduleService};
 use crate::proto::v1alpha1::{
     CheckScheduleRequest, Limit, PutScheduleRequest, QueueSettings, RateLimit, Schedule,
 };
+use crate::queue::schedule_source::APPLICATION;
 
 /// How many calls are in flight concurrently.
 pub const CONCURRENT_CALLS: usize = 16;
@@ -143,13 +144,31 @@ impl Settings {
         }
     }
 
+    /// The queues that an object affects. An empty list means all queues.
+    pub fn queues_of(&self, id: &Id) -> Vec<String> {
+        match self
+            .schedules
+            .get(&id.name)
+            .filter(|_| id.kind == Kind::Schedule)
+        {
+            Some(schedule) => Vec::from_iter(schedule.task.iter().map(|task| task.queue.clone())),
+            None => self.scope(id),
+        }
+    }
+
+    /// The schedules that applications have declared.
+    pub fn application_schedules(&self) -> impl Iterator<Item = Id> {
+        let schedules = self.schedules.values().filter(|s| is_applications(s));
+        schedules.map(|schedule| Kind::Schedule.id(&schedule.name))
+    }
+
     /// The objects that a file can own: all except applications' schedules, and those of queues' rate limits that
     /// `includes_rate_limit` rejects.
-    pub fn ids(&self, includes_rate_limit: fn(&Limit) -> bool) -> impl Iterator<Item = Id> {
+    pub fn ids(&self, includes_rate_limit: impl Fn(&Limit) -> bool) -> impl Iterator<Item = Id> {
         let limits = self.limits.values();
         let limits =
             limits.filter(move |l| rate_limited_queue(l).is_none() || includes_rate_limit(l));
-        let schedules = self.schedules.values().filter(|s| owner(s).is_none());
+        let schedules = self.schedules.values().filter(|s| !is_applications(s));
         (self.queues.keys().map(|name| Kind::Queue.id(name)))
             .chain(limits.map(|limit| Kind::Limit.id(&limit.name)))
             .chain(schedules.map(|schedule| Kind::Schedule.id(&schedule.name)))
@@ -158,8 +177,7 @@ impl Settings {
     pub fn to_toml(&self) -> String {
         let mut text =
             "# Queues, limits and schedules, for `corndogs settings apply`.\n".to_owned();
-        // The key `rate-limit` cannot express these options.
-        for id in self.ids(|limit| limit.smooth() || limit.count_from_end()) {
+        for id in self.ids(needs_own_table) {
             let Some(keys) = self.keys(&id) else { continue };
             _ = writeln!(text, "\n[{}.{}]", id.kind.name(), quote_key(&id.name));
             for (key, value) in keys.0 {
@@ -180,8 +198,21 @@ fn rate_limited_queue(limit: &Limit) -> Option<&str> {
     (is_whole && limit.per > 0 && limit.amount() > 0).then_some(queue)
 }
 
-/// The application that declares a schedule in its code.
-pub fn owner(schedule: &Schedule) -> Option<&str> {
+/// Whether a queue's rate limit has options that the key `rate-limit` cannot express.
+pub fn needs_own_table(limit: &Limit) -> bool {
+    limit.smooth() || limit.count_from_end()
+}
+
+fn is_applications(schedule: &Schedule) -> bool {
+    schedule.declared_by == APPLICATION || synchronizing_app(schedule).is_some()
+}
+
+/// The application whose library deletes or rewrites a schedule at each deployment. Before cluster version 10, only
+/// this marks a schedule as an application's.
+pub fn synchronizing_app(schedule: &Schedule) -> Option<&str> {
+    if !["", APPLICATION].contains(&&*schedule.declared_by) {
+        return None;
+    }
     let app = schedule.task.as_ref()?.metadata.get(APP_KEY)?;
     let rest = schedule.name.strip_prefix(app)?;
     rest.starts_with('.').then_some(app)

@@ -10,6 +10,24 @@ use crate::proto::cluster::{Grant, WhoAmIRequest};
 pub const READ: &[&str] = &["read", "look", "operate", "admin"];
 pub const OPERATE: &[&str] = &["operate", "admin"];
 
+/// Whether a name, or a prefix with `*`, matches a queue, or else all queues.
+fn matches(pattern: &str, queue: Option<&str>) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => queue.unwrap_or_default().starts_with(prefix),
+        None => queue == Some(pattern),
+    }
+}
+
+/// Whether patterns match all of these queues. No pattern matches everything, and no queue means all queues.
+pub fn covers(patterns: &[String], queues: &[String]) -> bool {
+    let is_covered = |queue| patterns.iter().any(|pattern| matches(pattern, queue));
+    patterns.is_empty()
+        || match queues {
+            [] => is_covered(None),
+            _ => queues.iter().all(|queue| is_covered(Some(queue))),
+        }
+}
+
 pub struct Permissions(Vec<Grant>);
 
 impl Permissions {
@@ -27,10 +45,14 @@ impl Permissions {
         let grants = self.0.iter();
         let grants = grants.filter(|grant| grant.roles.iter().any(|role| roles.contains(&&**role)));
         let mut patterns = grants.flat_map(|grant| &grant.queues);
-        patterns.any(|pattern| match pattern.strip_suffix('*') {
-            Some(prefix) => queue.unwrap_or_default().starts_with(prefix),
-            None => queue == Some(pattern),
-        })
+        patterns.any(|pattern| matches(pattern, queue))
+    }
+
+    /// Whether `--prune` concerns an object that needs a role on these queues. A caller who can change nothing is a
+    /// reviewer, and sees all that it can read.
+    pub fn may_prune(&self, queues: &[String]) -> bool {
+        let mut roles = self.0.iter().flat_map(|grant| &grant.roles);
+        !roles.any(|role| OPERATE.contains(&&**role)) || self.require(OPERATE, "", queues).is_ok()
     }
 
     /// Fails unless the caller has one of the roles on the queues of an object. An empty list means all queues.

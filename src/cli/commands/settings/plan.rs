@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_name;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -10,10 +12,14 @@ use toml::Value;
 
 use super::file::SettingsFile;
 use super::keys::Keys;
-use super::objects::{CONCURRENT_CALLS, Id, Kind, Settings, check_schedule, owner};
-use super::permissions::{OPERATE, Permissions, READ};
+use super::objects::{
+    CONCURRENT_CALLS, Id, Kind, Settings, check_schedule, needs_own_table, synchronizing_app,
+};
+use super::permissions::{OPERATE, Permissions, READ, covers};
 use super::replica::{Replica, declared_settings};
+use super::retention::{KeptRetention, keep_omitted};
 use super::writes::{Write, to_request};
+use crate::cli::commands::limit::fetch_limits;
 use crate::cli::connection::client::{ClientFlags, ClusterService};
 use crate::proto::cluster::StatusRequest;
 use crate::proto::v1alpha1::Schedule;
@@ -48,6 +54,19 @@ pub struct Change {
     pub deletes_tasks: bool,
 }
 
+/// Which of the cluster's objects a file concerns, besides those that it names.
+#[derive(Debug, Args)]
+pub struct Reach {
+    /// Also remove the limits, schedules and queue settings that the file does not name. Applications' own schedules, pauses of queues,
+    /// tasks, and objects that you may not change are kept.
+    #[arg(long)]
+    pub prune: bool,
+    /// Restrict the file and --prune to the objects of these queues, so that each team can have its own file. A pattern is a name, or a
+    /// prefix followed by *.
+    #[arg(long, value_name = "PATTERN", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
+    only_queues: Vec<String>,
+}
+
 #[derive(Default, Serialize)]
 pub struct Plan {
     pub changes: Vec<Change>,
@@ -55,6 +74,9 @@ pub struct Plan {
     pub unnamed: Vec<Id>,
     /// The file's queues and schedules that are paused, although it doesn't say so.
     pub paused: Vec<Id>,
+    /// The schedules of applications that the file doesn't name. They are never pruned.
+    pub application_schedules: Vec<Id>,
+    pub kept_retentions: Vec<KeptRetention>,
     #[serde(skip)]
     pub current: Settings,
     #[serde(skip)]
@@ -70,7 +92,7 @@ impl Plan {
         client: &ClientFlags,
         caller: &Permissions,
         file: &SettingsFile,
-        prune: bool,
+        reach: &Reach,
     ) -> Result<Self, CommandError> {
         let wanted = declared_settings(file)?;
         for id in file.ids() {
@@ -85,7 +107,13 @@ impl Plan {
             ..Self::default()
         };
         plan.add_schedules(client, file).await?;
-        plan.compare(file, prune);
+        plan.reject_foreign_objects(client, caller, file, reach)
+            .await?;
+        let unnamed = plan.find_unnamed(caller, file, reach);
+        let pruned = unnamed.iter().filter(|_| reach.prune);
+        plan.keep_retentions(client, file.ids().chain(pruned))
+            .await?;
+        plan.compare(file, unnamed, reach.prune);
         plan.order_writes(file, cluster_version)?;
         Ok(plan)
     }
@@ -116,7 +144,10 @@ impl Plan {
         let current = &self.current.schedules;
         let check = async |declared: &Schedule| {
             let old = current.get(&declared.name);
-            if let Some(app) = old.and_then(owner).or(owner(declared)) {
+            // An earlier cluster could not tell the new schedule from an application's.
+            let new =
+                Some(declared).filter(|_| !version::SCHEDULE_SOURCES.is_in(self.cluster_version));
+            if let Some(app) = old.into_iter().chain(new).find_map(synchronizing_app) {
                 let app = escape_name(app);
                 return Ok(Err(format!(
                     "belongs to the application {app}; change it in that code, or use another name"
@@ -142,7 +173,79 @@ impl Plan {
         file.reject(problems)
     }
 
-    fn compare(&mut self, file: &SettingsFile, prune: bool) {
+    /// Fails if the file names an object of other queues, including a limit that the caller cannot see.
+    async fn reject_foreign_objects(
+        &self,
+        client: &ClientFlags,
+        caller: &Permissions,
+        file: &SettingsFile,
+        reach: &Reach,
+    ) -> Result<(), CommandError> {
+        let mut problems = Vec::new();
+        for id in file.ids() {
+            let is_covered =
+                |settings: &Settings| covers(&reach.only_queues, &settings.queues_of(id));
+            let exists = self.current.keys(id).is_some();
+            let may_be_hidden = id.kind == Kind::Limit && !exists && !caller.reads_everything();
+            if !is_covered(&self.wanted) {
+                problems.push(file.problem(id, "concerns queues that --only-queues excludes"));
+            } else if exists && !is_covered(&self.current)
+                || may_be_hidden
+                    && fetch_limits(client, id.name.clone(), 0)
+                        .await?
+                        .is_name_taken
+            {
+                problems
+                    .push(file.problem(id, "already exists for other queues; use another name"));
+            }
+        }
+        file.reject(problems)
+    }
+
+    /// The objects that `--prune` would remove. Also lists the applications' schedules, which it would keep.
+    fn find_unnamed(
+        &mut self,
+        caller: &Permissions,
+        file: &SettingsFile,
+        reach: &Reach,
+    ) -> Vec<Id> {
+        let current = &self.current;
+        let is_unnamed =
+            |id: &Id| !file.names(id) && covers(&reach.only_queues, &current.queues_of(id));
+        self.application_schedules = current.application_schedules().filter(is_unnamed).collect();
+        // Any other rate limit of a queue ends with the key `rate-limit`.
+        let ids = current
+            .ids(|limit| needs_own_table(limit) && self.wanted.limits.contains_key(&limit.name));
+        ids.filter(|id| is_unnamed(id) && caller.may_prune(&current.scope(id)))
+            .collect()
+    }
+
+    async fn keep_retentions(
+        &mut self,
+        client: &ClientFlags,
+        ids: impl Iterator<Item = &Id>,
+    ) -> Result<(), CommandError> {
+        let keep = async |id: &Id| {
+            let mut new = self.wanted.queue(&id.name);
+            let kept = keep_omitted(client, &self.current.queue(&id.name), &mut new).await?;
+            Ok::<_, CommandError>((new, kept))
+        };
+        let queues = stream::iter(ids.filter(|id| id.kind == Kind::Queue)).map(keep);
+        let queues: Vec<_> = queues.buffered(CONCURRENT_CALLS).try_collect().await?;
+        for (new, kept) in queues.into_iter().filter(|(_, kept)| !kept.is_empty()) {
+            self.wanted.queues.insert(new.queue.clone(), new);
+            self.kept_retentions.extend(kept);
+        }
+        Ok(())
+    }
+
+    /// Whether the file says `paused = false` about a schedule that an earlier file has paused.
+    fn resumes(&self, file: &SettingsFile, id: &Id) -> bool {
+        let old = self.current.schedules.get(&id.name);
+        file.has_key(id, "paused") && old.is_some_and(|old| old.is_paused_by_file)
+    }
+
+    fn compare(&mut self, file: &SettingsFile, unnamed: Vec<Id>, prune: bool) {
         for (name, limit) in &mut self.wanted.limits {
             if let Some(old) = self.current.limits.get(name)
                 && !file.has_key(&Kind::Limit.id(name), "for")
@@ -151,7 +254,6 @@ impl Plan {
                 limit.amounts.clone_from(&old.amounts);
             }
         }
-        let unnamed = self.current.ids(|_| false).filter(|id| !file.names(id));
         for id in file.ids().cloned().chain(unnamed) {
             let (old, new) = (self.current.keys(&id), self.wanted.keys(&id));
             let action = match (&old, file.names(&id)) {
@@ -159,10 +261,9 @@ impl Plan {
                 (None, true) => Action::Create,
                 (Some(_), true) => Action::Update,
             };
-            let is_new = old.is_none() && new.is_some();
-            let is_gone = old.is_some() && new.is_none();
+            let changes_existence = old.is_some() != new.is_some();
             let mut keys = differences(old, new);
-            if action != Action::Remove {
+            if action != Action::Remove && !self.resumes(file, &id) {
                 let count = keys.len();
                 keys.retain(|change| change.key != "paused" || change.new.is_some());
                 if keys.len() < count
@@ -171,7 +272,15 @@ impl Plan {
                     self.paused.push(id.clone());
                 }
             }
-            if keys.is_empty() && !is_new && !is_gone {
+            let schedule = self
+                .current
+                .schedules
+                .get(&id.name)
+                .filter(|_| id.kind == Kind::Schedule);
+            if keys.is_empty()
+                && !changes_existence
+                && !schedule.is_some_and(|old| old.is_author_denied)
+            {
                 continue;
             }
             match action == Action::Remove && !prune {
@@ -187,23 +296,30 @@ impl Plan {
         }
     }
 
-    /// Finds an order in which the server accepts all writes. A limit is removed after its successor is created, if possible.
-    /// Schedules come last, so that their tasks find the new settings.
+    /// Finds an order in which the server accepts all writes. A limit or schedule is removed after its successor is created, if
+    /// possible. Schedules come last, so that their tasks find the new settings.
     fn order_writes(
         &mut self,
         file: &SettingsFile,
         cluster_version: u32,
     ) -> Result<(), CommandError> {
         let mut changes: Vec<&Change> = self.changes.iter().collect();
+        let new = self.wanted.schedules.keys();
+        let new = new.filter(|name| !self.current.schedules.contains_key(*name));
+        let exceeds_maximum = (self.current.schedules.len() + new.count()) as u64 > MAX_SCHEDULES;
         changes.sort_by_key(|change| match (change.id.kind, change.action) {
-            (Kind::Schedule, Action::Remove) => 2,
+            (Kind::Schedule, Action::Remove) if exceeds_maximum => 2,
+            (Kind::Schedule, Action::Remove) => 4,
             (Kind::Schedule, _) => 3,
             (_, Action::Remove) => 1,
             _ => 0,
         });
         let mut pending = Vec::new();
         for Change { id, .. } in changes {
-            let writes = Write::between(&self.current, &self.wanted, id);
+            let mut writes = Write::between(&self.current, &self.wanted, id);
+            if let [Write::Schedule(put)] = &mut writes[..] {
+                put.keep_pause = !self.resumes(file, id);
+            }
             pending.extend(writes.into_iter().map(|write| (id.clone(), write)));
         }
         let mut replica = Replica::copy_of(&self.current, cluster_version);

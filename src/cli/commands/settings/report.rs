@@ -2,20 +2,22 @@
 
 use std::fmt::Write;
 
-use corndogs_console::escape::escape_name;
+use corndogs_console::escape::{escape_name, shell_quote};
 use toml::Value;
 
+use super::objects::Kind;
 use super::plan::{Action, KeyChange, Plan};
+use super::retention::KeptRetention;
 
 pub fn format_diff(plan: &Plan) -> String {
-    format_plan(plan, ["to create", "to update", "to remove"])
+    format_plan(plan, "would ", ["to create", "to update", "to remove"])
 }
 
 pub fn format_applied(plan: &Plan) -> String {
-    format_plan(plan, ["created", "updated", "removed"])
+    format_plan(plan, "will ", ["created", "updated", "removed"])
 }
 
-fn format_plan(plan: &Plan, [create, update, remove]: [&str; 3]) -> String {
+fn format_plan(plan: &Plan, tense: &str, [create, update, remove]: [&str; 3]) -> String {
     let mut text = String::new();
     for change in &plan.changes {
         let sign = match change.action {
@@ -37,7 +39,10 @@ fn format_plan(plan: &Plan, [create, update, remove]: [&str; 3]) -> String {
             };
         }
         for effect in &change.effects {
-            _ = writeln!(text, "    ! {effect}");
+            _ = match effect.strip_prefix("would ") {
+                Some(rest) => writeln!(text, "    ! {tense}{rest}"),
+                None => writeln!(text, "    ! {effect}"),
+            };
         }
         text.push('\n');
     }
@@ -46,12 +51,24 @@ fn format_plan(plan: &Plan, [create, update, remove]: [&str; 3]) -> String {
             "Not in the file, and kept unless you use --prune:",
             &plan.unnamed,
         ),
+        (
+            "Declared by applications, and kept:",
+            &plan.application_schedules,
+        ),
         ("Paused until an operator resumes them:", &plan.paused),
     ] {
         if !ids.is_empty() {
             let lines: Vec<String> = ids.iter().map(|id| format!("    {id}")).collect();
             _ = writeln!(text, "{heading}\n{}\n", lines.join("\n"));
         }
+    }
+    for KeptRetention { queue, key, reason } in &plan.kept_retentions {
+        let (id, queue) = (Kind::Queue.id(queue), escape_name(&shell_quote(queue)));
+        _ = writeln!(
+            text,
+            "{id} keeps its {key}, because the default {reason}.\n\
+             To end that, state a {key} in the file, or run: corndogs queue set {queue} --{key} default\n"
+        );
     }
     let [created, updated, removed] =
         [Action::Create, Action::Update, Action::Remove].map(|action| plan.count(action));

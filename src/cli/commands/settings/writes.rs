@@ -1,4 +1,4 @@
-//! The calls that change an object from one state to another. None of them ends a pause.
+//! The calls that change an object from one state to another. None of them ends an operator's pause.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -15,6 +15,7 @@ use crate::proto::v1alpha1::{
     DeleteScheduleRequest, Limit, PutScheduleRequest, QueueSettings, Schedule, SetLimitRequest,
     SetQueueRequest,
 };
+use crate::queue::schedule_source::FILE;
 use crate::store::controls::MAX_WEIGHTS;
 use crate::store::keyed_limits::{MAX_OVERRIDES, MAX_TIERS};
 use crate::version;
@@ -23,7 +24,7 @@ use crate::version;
 pub enum Write {
     Queue(Box<SetQueueRequest>),
     Limit(Box<SetLimitRequest>),
-    Schedule(Box<Schedule>),
+    Schedule(Box<PutScheduleRequest>),
     DeleteSchedule(String),
 }
 
@@ -45,7 +46,7 @@ impl Write {
                 }
             }
             Kind::Schedule => vec![match new.schedules.get(name) {
-                Some(new) => Self::Schedule(Box::new(new.clone())),
+                Some(new) => Self::Schedule(Box::new(to_request(new.clone()))),
                 None => Self::DeleteSchedule(name.clone()),
             }],
         }
@@ -167,17 +168,19 @@ fn change_entries(old: &Entries, new: &Entries, removed: i64, max: usize) -> (En
 
 async fn put_schedule(
     client: &MutationFlags,
-    mut new: Schedule,
+    mut new: PutScheduleRequest,
     cluster_version: u32,
 ) -> Result<(), CommandError> {
     if let Some(old) = fetch_schedule(&client.client, &new.name, 0).await?.schedule {
-        if time_zone(&old) == time_zone(&new) {
+        if time_zone(&old.time_zone) == time_zone(&new.time_zone) {
             new.time_zone.clone_from(&old.time_zone);
         }
+        // An operator may have paused it since the plan was made.
+        new.keep_pause |= !old.is_paused_by_file;
         // Earlier cluster versions ignore `keep_pause`.
         new.paused |= old.paused && !version::SCHEDULE_CHANGES.is_in(cluster_version);
     }
-    let call = client.mutate(to_request(new), ScheduleService::put_schedule);
+    let call = client.mutate(new, ScheduleService::put_schedule);
     call.await.map(drop)
 }
 
@@ -190,5 +193,6 @@ pub fn to_request(schedule: Schedule) -> PutScheduleRequest {
         missed: schedule.missed,
         task: schedule.task,
         keep_pause: true,
+        declared_by: FILE.to_owned(),
     }
 }

@@ -8,6 +8,8 @@
     {{- concat $args (include "corndogs.clientFlags" .root | fromJsonArray) (default list $own.extraArgs) | include "corndogs.arguments" | trim | nindent 4 }}
   env:
     {{- include "corndogs.clientVariables" (dict "root" .root "token" "operator-token") | nindent 4 }}
+    - name: CORNDOGS_SETTINGS_WAIT
+      value: {{ printf "%ds" .seconds | quote }}
   volumeMounts:
     {{- append .mounts (dict "name" "settings-file" "mountPath" "/settings-file" "readOnly" true) | toYaml | nindent 4 }}
 {{- end }}
@@ -23,11 +25,13 @@
 {{- $files := include "corndogs.hookFiles" (dict "root" . "rules" "rules" "awaits" true) | fromJson }}
 {{- $file := dict "name" "settings-file" "configMap" (dict "name" (printf "%s-settings" (include "corndogs.fullname" .))) }}
 {{- $job := dict "root" . "suffix" "settings" "events" "post-install,post-upgrade,post-rollback" "weight" 4 }}
-{{- /* A setting is invalid until the cluster version supports it: seconds after an install on earlier data, or after a whole upgrade. */}}
-{{- $_ := set $job "retries" (ternary 1 100 .Release.IsInstall) }}
+{{- /* The command waits for the cluster version that a setting needs. That of 0.6.0 reports the setting as invalid meanwhile. */}}
+{{- $waits := not (regexMatch "^v?0\\.6\\." (toString .Values.image.tag)) }}
+{{- $_ := set $job "retries" (ternary 0 (ternary 1 100 .Release.IsInstall) $waits) }}
+{{- $_ := set $job "keepsLog" true }}
 {{- $_ := set $job "seconds" (add .Values.hooks.waitSeconds .Values.hooks.timeoutSeconds) }}
 {{- $_ := set $job "volumes" (append $files.volumes $file | toYaml) }}
-{{- $_ := set $job "containers" (include "corndogs.settingsContainer" (dict "root" . "mounts" $files.mounts)) }}
+{{- $_ := set $job "containers" (include "corndogs.settingsContainer" (dict "root" . "mounts" $files.mounts "seconds" $job.seconds)) }}
 ---
 # Retries, because without --wait the nodes are still starting or being replaced.
 {{ include "corndogs.hookJob" $job }}

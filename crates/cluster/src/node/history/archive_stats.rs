@@ -189,6 +189,12 @@ impl ArchiveStats {
         self.trimmed_upto_ns().is_some()
     }
 
+    /// Whether a queue would lose tasks to the size limit without a retention of its own. A trimmed archive hovers just below it.
+    pub fn is_full(&self) -> bool {
+        let is_over = self.max_bytes.is_some_and(|max| self.total_bytes() > max);
+        !self.is_retention_explicit && (is_over || self.is_trimmed())
+    }
+
     /// How far back the archive is complete, for queues without their own retention.
     pub fn effective_retention(&self) -> Duration {
         let oldest_ns = self.queues.iter().map(|(_, size)| size.oldest_ns).min();

@@ -140,6 +140,7 @@ impl DueSchedule<'_> {
             uuid: bytes::Bytes::copy_from_slice(&uuid),
             tick_time: rfc3339(tick_ns),
             is_skipped,
+            is_author_denied: false,
         }
     }
 }

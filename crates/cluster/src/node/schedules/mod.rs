@@ -101,6 +101,7 @@ impl Node {
                     let ticks = due::ticks(name, schedule, now_ns).into_iter();
                     ticks.map(move |tick| Tick {
                         is_skipped: tick.is_skipped || !is_allowed,
+                        is_author_denied: !is_allowed,
                         ..tick
                     })
                 });

@@ -881,6 +881,14 @@ impl Model {
             return ModelResponse::Malformed;
         };
         schedule.generation = self.clock as u64;
+        // The model's calls name no source, like those of an application.
+        if self.version >= 10 {
+            let paused = |one: &&Schedule| one.is_paused != schedule.is_paused;
+            let same = |one: &&Schedule| (&one.cron, &one.task) == (&schedule.cron, &schedule.task);
+            let before = self.schedules.get(&put.name).filter(paused).filter(same);
+            schedule.declared_by =
+                before.map_or("application".into(), |one| one.declared_by.clone());
+        }
         if let Some(before) = self.schedules.get(&put.name) {
             schedule.generation = schedule.generation.max(before.generation + 1);
             schedule.last_ns = before.last_ns;

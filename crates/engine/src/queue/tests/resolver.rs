@@ -169,6 +169,7 @@ impl Resolver {
                     next_ns: model.clock + next_s * NS_PER_S,
                     tick_time: tick_ns.to_string(),
                     is_skipped,
+                    is_author_denied: false,
                 })
             }
             Operation::RunSchedule(name) => {

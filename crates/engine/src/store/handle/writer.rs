@@ -244,9 +244,8 @@ impl StoreInner {
         disk.sync()?;
         let disk_bytes = disk.size()?;
         self.check_interrupt("synced")?;
-        let replaced = fs::File::options().write(true).open(&self.paths.redo_done);
-        durable_fs::publish(&self.paths.redo, &self.paths.redo_done)?;
-        corndogs_clock::reclaim::close_deleted(replaced.into_iter().collect());
+        let (redo, done) = (&self.paths.redo, &self.paths.redo_done);
+        corndogs_clock::reclaim::replace(redo, done, durable_fs::publish)?;
         writer.published = false;
         self.check_interrupt("redo done")?;
         writer.header = frozen.header.header.clone();

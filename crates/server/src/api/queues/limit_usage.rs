@@ -40,12 +40,16 @@ pub async fn get(
     caller: Arc<Caller>,
 ) -> Result<api::GetLimitsResponse, Status> {
     validate_request(&request)?;
-    let look = |view: &dyn View| Ok(visible_limits(view, &request.name, &caller));
-    let limits = backend.node.read(look).await.map_err(to_status)?;
+    let look = |view: &dyn View| {
+        let exists = view.controls().limits().get(&request.name).is_some();
+        Ok((visible_limits(view, &request.name, &caller), exists))
+    };
+    let (limits, exists) = backend.node.read(look).await.map_err(to_status)?;
     let most = usize::try_from(request.max_keys).unwrap_or(0);
     let find = request.find.to_lowercase();
     let now = backend.node.clock().now();
     let mut shown = limits_response(&limits);
+    shown.is_name_taken = exists && limits.is_empty();
     for limit in &limits {
         let claims = backend
             .node
@@ -130,6 +134,7 @@ pub fn limits_response(limits: &[Arc<Limit>]) -> api::GetLimitsResponse {
         limits: limits.iter().map(|limit| limit_to_proto(limit)).collect(),
         uses: Vec::new(),
         uncounted: Vec::new(),
+        is_name_taken: false,
     }
 }
 

@@ -23,6 +23,7 @@ use crate::node::schedules::next_ticks;
 use crate::proto::durable::{self, command::Kind};
 use crate::proto::v1alpha1::*;
 use crate::queue::schedule_outcomes::{self, MAX_RECENT};
+use crate::queue::schedule_source::{self, APPLICATION, COMMAND, FILE, UNCHANGED};
 use crate::queue::{Outcome, schedule};
 use crate::store::{StoreError, View, reserved};
 
@@ -66,8 +67,13 @@ async fn execute_for_schedule(
 /// slow to evaluate.
 async fn parse_schedule(
     backend: &Backend,
-    request: PutScheduleRequest,
+    mut request: PutScheduleRequest,
 ) -> Result<durable::Schedule, Status> {
+    move_time_zone_prefix(&mut request)?;
+    if !["", APPLICATION, COMMAND, FILE, UNCHANGED].contains(&&*request.declared_by) {
+        let why = "must be application, command, file or unchanged";
+        return Err(invalid_argument("declared_by", why));
+    }
     let missed = request.missed();
     let task = parse_template(&backend.translator, request.task.unwrap_or_default())?;
     validate_required_name("name", &request.name)?;
@@ -103,8 +109,26 @@ async fn parse_schedule(
         is_paused: request.paused,
         missed: missed.into(),
         task: Some(task),
+        declared_by: request.declared_by,
         ..durable::Schedule::default()
     })
+}
+
+/// Reads `CRON_TZ=Europe/Berlin 0 3 * * *`, as crontabs and Go's cron library spell a time zone.
+fn move_time_zone_prefix(request: &mut PutScheduleRequest) -> CheckResult {
+    let text = request.cron.trim_start();
+    let prefixed = text.strip_prefix("CRON_TZ=").or(text.strip_prefix("TZ="));
+    let Some((zone, cron)) = prefixed.and_then(|rest| rest.split_once(char::is_whitespace)) else {
+        return Ok(());
+    };
+    if !request.time_zone.is_empty() && !request.time_zone.eq_ignore_ascii_case(zone) {
+        return invalid(
+            "time_zone",
+            "differs from the zone in the cron expression; remove one",
+        );
+    }
+    (request.time_zone, request.cron) = (zone.to_owned(), cron.to_owned());
+    Ok(())
 }
 
 /// Parses a schedule's task template.
@@ -197,7 +221,16 @@ fn schedule_to_proto(name: &str, schedule: durable::Schedule, outcomes: Outcomes
         last_success: outcomes.totals.last_success_ns,
         consecutive_failures: outcomes.totals.failures,
         failed_attempts: outcomes.totals.failed_attempts,
+        declared_by: schedule.declared_by,
+        author: schedule.author,
+        is_author_denied: false,
+        is_paused_by_file: schedule.is_paused_by_file,
     }
+}
+
+fn check_author(backend: &Backend, schedule: &mut Schedule) {
+    let queue = schedule.task.as_ref().map_or("", |task| &task.queue);
+    schedule.is_author_denied = !backend.permits.may_tick(&schedule.author, queue);
 }
 
 #[derive(Default)]
@@ -267,8 +300,8 @@ pub async fn put(
     let new = parse_schedule(backend, request).await?;
     let old = backend.node.read_local(|view| schedule::find(view, &name));
     if let (Some(record), Some(old)) = (&mut terms.audit, old.map_err(to_status)?)
-        && (&old.cron, &old.time_zone, &old.task) == (&new.cron, &new.time_zone, &new.task)
-        && (old.is_paused, old.missed) == (new.is_paused, new.missed)
+        && schedule_source::has_same_definition(&old, &new)
+        && old.is_paused == new.is_paused
     {
         NO_CHANGED_SETTINGS.clone_into(&mut record.previous);
     }
@@ -297,6 +330,7 @@ pub async fn get(
         return Ok(GetScheduleResponse { schedule: None });
     };
     let mut schedule = schedule_to_proto(&request.name, found, outcomes);
+    check_author(backend, &mut schedule);
     let next_ns = schedule.next_tick;
     let ticks = usize::try_from(request.ticks).unwrap_or(0);
     if next_ns != 0 && ticks > 0 {
@@ -337,7 +371,8 @@ pub async fn list(
             }
             let outcomes = read_outcomes(view, name, LISTED_RECENT)?;
             lookups += outcomes.lookups;
-            let schedule = schedule_to_proto(name, schedule::decode(value)?, outcomes);
+            let mut schedule = schedule_to_proto(name, schedule::decode(value)?, outcomes);
+            check_author(backend, &mut schedule);
             // The field's tag and length take up to five more bytes.
             bytes += schedule.encoded_len() + 5;
             if bytes > MAX_PAGE_BYTES && !page.is_empty() {

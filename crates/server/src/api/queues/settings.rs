@@ -64,18 +64,26 @@ pub async fn get(
     validate_get(&request)?;
     let now = backend.node.clock().now();
     let look = |view: &dyn View| {
-        let kept_ns = kept_payloads::retention_ns(view, &request.queue)?;
+        let seconds = |ns: i64| saturating_i64(ns.unsigned_abs().div_ceil(1_000_000_000));
         Ok(api::GetQueueResponse {
-            payload_retention: saturating_i64(kept_ns.unsigned_abs().div_ceil(1_000_000_000)),
+            payload_retention: seconds(kept_payloads::retention_ns(view, &request.queue)?),
+            default_retention: Some(api::DefaultRetention {
+                payload_retention: seconds(kept_payloads::default_retention_ns(view)?),
+                ..api::DefaultRetention::default()
+            }),
             max_payload: saturating_i64(backend.translator.max_payload_bytes as u64),
             ..describe_queue(view, &request, now)
         })
     };
     let mut found = backend.node.read(look).await.map_err(to_status)?;
-    if let (0, Some(default)) = (found.retention, backend.archive_retention) {
-        found.retention = saturating_i64(default.as_secs().max(1));
-    }
     let archive = backend.node.archive_stats().map_err(to_status)?;
+    let default = found.default_retention.get_or_insert_default();
+    default.retention =
+        (backend.archive_retention).map_or(0, |all| saturating_i64(all.as_secs().max(1)));
+    default.is_archive_full = archive.is_full();
+    if found.retention == 0 {
+        found.retention = default.retention;
+    }
     let trimmed = archive.trimmed_retention(&request.queue);
     found.trimmed_retention = trimmed.map_or(0, |trimmed| saturating_i64(trimmed.as_secs().max(1)));
     Ok(found)
@@ -349,6 +357,7 @@ pub fn describe_queue(
         payload_retention: 0,
         max_payload: 0,
         accepts_rate_limit: rate_limit::can_set(view, queue),
+        default_retention: None,
     }
 }
 

@@ -335,9 +335,14 @@ impl Authorizer {
         }
     }
 
-    /// Whether a schedule's author may still submit to its queue. A denial is recorded only once.
+    /// Whether a schedule's author may still submit to its queue.
+    pub fn may_tick(&self, author: &str, queue: &str) -> bool {
+        author.is_empty() || self.guard.may_submit(author, queue)
+    }
+
+    /// As [`Self::may_tick`], for a tick. A denial is recorded only once.
     pub fn authorize_schedule(&self, schedule: &str, author: &str, queue: &str) -> bool {
-        let is_allowed = author.is_empty() || self.guard.may_submit(author, queue);
+        let is_allowed = self.may_tick(author, queue);
         let mut orphaned = self.orphaned.lock();
         if is_allowed {
             orphaned.remove(schedule);

@@ -118,7 +118,7 @@ fn normalize<R: IdempotentRequest>(request: &R) -> R {
     } else if let Some(fail) = any.downcast_mut::<FailTaskRequest>() {
         fail.error_details = None;
     } else if let Some(put) = any.downcast_mut::<PutScheduleRequest>() {
-        put.keep_pause = false;
+        (put.keep_pause, put.declared_by) = (false, String::new());
     } else if let Some(finish) = any.downcast_mut::<FinishAttemptRequest>() {
         clear_volatile_fields(&mut finish.tasks);
     } else if let Some(send) = any.downcast_mut::<SendMessageRequest>() {

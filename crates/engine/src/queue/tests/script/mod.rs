@@ -711,6 +711,7 @@ impl Script {
             uuid: bytes_of(uuid_of(&task)),
             tick_time: print_time(tick_ns),
             is_skipped: args.take_key("skipped") == Some("yes"),
+            is_author_denied: false,
             name,
         }))
     }

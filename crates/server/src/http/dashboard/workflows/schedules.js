@@ -20,8 +20,8 @@ function LastOutcome({ recent: [last] = [], consecutiveFailures, failedAttempts,
 }
 
 /** A schedule's recent tasks, and the task that it submits. */
-function Details({ name, recent = [], task = {} }) {
-  const facts = [["Priority", task.priority ?? 0], ["Unique key", task.uniqueKey ?? "none"], ["Maximum attempts", task.maxAttempts ?? "default"], ...Object.entries(task.metadata ?? {}).filter(([key]) => key !== "corndogs.owner").sort()];
+function Details({ name, declaredBy, author, recent = [], task = {} }) {
+  const facts = [...[["Declared by", declaredBy], ["Author", author]].filter(([, value]) => value), ["Priority", task.priority ?? 0], ["Unique key", task.uniqueKey ?? "none"], ["Maximum attempts", task.maxAttempts ?? "default"], ...Object.entries(task.metadata ?? {}).filter(([key]) => key !== "corndogs.owner").sort()];
   return html`<h3>Recent tasks</h3><${Table} label="Recent tasks" titles=${["Task", "Time", "Trigger", "Status", "#Run time", "Last error"]}>${recent.map(one => html`<tr key=${one.taskUuid}>
       <td><${TaskLink} uuid=${one.taskUuid} /></td><td>${timestamp(one.time)}</td><td>${one.isManual ? "manual" : "tick"}</td><td><${Badge} status=${one.status ?? "unknown"} /></td>
       <td class="n">${exactDuration(one.runTimeUs / 1000)}</td><td class="text error">${one.lastError}</td></tr>`)}</${Table}>
@@ -36,7 +36,7 @@ function Schedule({ schedule, may, again }) {
     const { schedule: now } = await call("GetSchedule", { name: schedule.name });
     if (!now) throw new Error("the schedule has been deleted");
     const { name, cron, timeZone, paused, missed, task } = now;
-    await call("PutSchedule", { name, cron, timeZone, paused, missed, task, ...change });
+    await call("PutSchedule", { name, cron, timeZone, paused, missed, task, declaredBy: "unchanged", ...change });
   };
   const isReadOnly = !may("operate");
   const skipped = number(schedule.lastSkipped) > 0 && html`<div class="soft">${shortTime(schedule.lastSkipped)}${schedule.skipReason && `: ${schedule.skipReason}`}</div>`;
@@ -54,7 +54,7 @@ function NewSchedule({ may, again }) {
   const put = async () => {
     const { name, cron, timeZone, queue, handler, payload } = Object.fromEntries(new FormData(form.current));
     if ((await call("GetSchedule", { name })).schedule) throw new Error(`the schedule ${name} already exists`);
-    await call("PutSchedule", { name, cron, timeZone, task: { queue, payload: base64Of(payload), ...(handler && { metadata: { function: handler } }) } });
+    await call("PutSchedule", { name, cron, timeZone, declaredBy: "command", task: { queue, payload: base64Of(payload), ...(handler && { metadata: { function: handler } }) } });
     form.current.reset();
   };
   const field = (name, label, hint) => html`<label>${label}<input name=${name} placeholder=${hint} /></label>`;

@@ -1,0 +1,44 @@
+//! Who has declared a schedule, and whose permissions its ticks use.
+
+use crate::proto::durable::Schedule;
+
+/// A program, through a client library or the API.
+pub const APPLICATION: &str = "application";
+/// An operator, through the command line or the dashboard.
+pub const COMMAND: &str = "command";
+/// A settings file.
+pub const FILE: &str = "file";
+/// In a request: an edit, which leaves the stored source as it is.
+pub const UNCHANGED: &str = "unchanged";
+
+/// Whether two schedules differ at most in their pauses and their state.
+pub fn has_same_definition(one: &Schedule, other: &Schedule) -> bool {
+    (&one.cron, &one.time_zone, one.missed, &one.task)
+        == (&other.cron, &other.time_zone, other.missed, &other.task)
+}
+
+/// Replaces the source that a request names with the one to store. `keeps_pause` is that of the request.
+pub(super) fn resolve(before: Option<&Schedule>, new: &mut Schedule, keeps_pause: bool) {
+    let was_paused = before.is_some_and(|before| before.is_paused);
+    let was_paused_by_file = before.is_some_and(|before| before.is_paused_by_file);
+    // Any other write makes the pause an operator's, which a file never ends.
+    new.is_paused_by_file = new.declared_by == FILE
+        && match was_paused {
+            true => was_paused_by_file && (new.is_paused || keeps_pause),
+            false => new.is_paused,
+        };
+    let unchanged = before.filter(|before| has_same_definition(before, new));
+    // Earlier clients pause and resume a schedule by writing it back without a source.
+    let is_edit = new.declared_by == UNCHANGED
+        || new.declared_by.is_empty()
+            && unchanged.is_some_and(|before| before.is_paused != new.is_paused);
+    match before.filter(|_| is_edit) {
+        Some(before) => new.declared_by.clone_from(&before.declared_by),
+        None if is_edit => new.declared_by = COMMAND.to_owned(),
+        None if new.declared_by.is_empty() => new.declared_by = APPLICATION.to_owned(),
+        None => {}
+    }
+    if let Some(before) = unchanged.filter(|_| is_edit) {
+        new.author.clone_from(&before.author);
+    }
+}
