@@ -85,6 +85,7 @@ const HIDDEN_FIELDS: &[&str] = &[
     "Task.is_lease_expired",
     "Task.overrun",
     "GetQueueResponse.default_retention",
+    "GetQueueResponse.read_at",
     "GetLimitsResponse.is_name_taken",
     "PutScheduleRequest.declared_by",
     "Schedule.is_paused_by_file",

@@ -24,6 +24,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.parametrize("seed", case_seeds(1))]
 HOUR = 3600
 DEFAULT_RETENTION = 2 * HOUR
 TEAMS = {"bill-*": ["bill-eu", "bill-us"], "mail*": ["mail"]}
+QUEUES = [queue for own in TEAMS.values() for queue in own]
 RETENTIONS = ("retention", "payload-retention")
 STEPS = 40
 
@@ -80,7 +81,7 @@ class Month:
         """A new file, or a rollback to an earlier one."""
         company, pattern = self.company, self.random.choice(list(TEAMS)) if self.has_teams else "*"
         shell = self.random.choice([company.team, company.blind, company.deploy]) if pattern == "bill-*" else company.deploy
-        queues = TEAMS.get(pattern) or [queue for own in TEAMS.values() for queue in own]
+        queues = TEAMS.get(pattern) or QUEUES
         earlier = self.history.setdefault(pattern, [])
         file = self.random.choice(earlier) if earlier and self.random.random() < 0.4 else self.new_file(queues)
         earlier.append(file)
@@ -92,16 +93,20 @@ class Month:
     def schedules(self) -> dict[str, Any]:
         return {one["name"]: one for one in self.call("ListSchedules").get("schedules", [])}
 
+    def finish_tasks(self) -> None:
+        for queue in QUEUES:
+            self.finished.append(self.call("SubmitTask", queue=queue, payload="eA==")["task"]["uuid"])
+            self.call("CompleteTask", uuid=self.finished[-1])
+        self.clock.advance(1.3 * HOUR)
+
     def interfere(self) -> None:
         """Something that operators, applications, workers or time do between deployments."""
-        company, queue = self.company, self.random.choice([queue for own in TEAMS.values() for queue in own])
+        company, queue = self.company, self.random.choice(QUEUES)
         operator = company.oncall if company.has_oncall else company.deploy
         declared = sorted(set(self.schedules()) - self.of_applications)
         match self.random.choice(["finish", "finish", "command", "library", "pause", "edit", "staff"]):
             case "finish":
-                self.finished.append(self.call("SubmitTask", queue=queue, payload="eA==")["task"]["uuid"])
-                self.call("CompleteTask", uuid=self.finished[-1])
-                self.clock.advance(1.5 * HOUR)
+                self.finish_tasks()
             case "command":
                 operator(f"queue set {queue} --max-waiting 500")
             case "library":
@@ -158,7 +163,7 @@ def test_declared_objects_work_after_apply_and_whenever_the_diff_is_empty(start:
     def deploy(deployment: Deployment) -> None:
         if deployment.apply().returncode != 0:
             return
-        assert (diff := deployment.run("diff")).returncode == 0, diff
+        assert (diff := deployment.run("diff")).returncode == 0, diff.stdout
         assert month.of_applications <= set(month.schedules())
         assert_works_as_declared(month, deployment)
         for _ in range(3):
@@ -166,13 +171,14 @@ def test_declared_objects_work_after_apply_and_whenever_the_diff_is_empty(start:
         if deployment.run("diff").returncode == 0:
             assert_works_as_declared(month, deployment)
 
-    month.live(deploy, STEPS // 2)
+    month.live(deploy)
 
 
 def test_apply_deletes_only_what_the_diff_announced_and_reports_it(start: Any, tmp_path: Path, clock: Any, seed: int) -> None:
     month = Month(start, tmp_path, clock, seed)
 
     def deploy(deployment: Deployment) -> None:
+        month.finish_tasks()
         before, diff = month.stored(), deployment.run("diff", "--json", shell=month.company.reader)
         as_json = month.random.random() < 0.5
         if (applied := deployment.apply(*["--json"] * as_json)).returncode != 0:
@@ -184,7 +190,7 @@ def test_apply_deletes_only_what_the_diff_announced_and_reports_it(start: Any, t
         if as_json:
             assert [change["deletes_tasks"] for change in json.loads(applied.stdout)["changes"]] == [change["deletes_tasks"] for change in changes]
 
-    month.live(deploy, STEPS // 2)
+    month.live(deploy, STEPS // 3)
 
 
 def test_every_file_applies_and_a_kept_retention_is_reported(start: Any, tmp_path: Path, clock: Any, seed: int) -> None:

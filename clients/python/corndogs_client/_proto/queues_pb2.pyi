@@ -228,7 +228,7 @@ class GetQueueRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., max_groups: _Optional[int] = ..., after_group: _Optional[str] = ..., largest_first: bool = ...) -> None: ...
 
 class GetQueueResponse(_message.Message):
-    __slots__ = ("settings", "figures", "groups", "has_more_groups", "retention", "trimmed_retention", "accepts_rate_limit", "payload_retention", "max_payload", "retries", "default_retention")
+    __slots__ = ("settings", "figures", "groups", "has_more_groups", "retention", "trimmed_retention", "accepts_rate_limit", "payload_retention", "max_payload", "retries", "default_retention", "read_at")
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     FIGURES_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
@@ -240,6 +240,7 @@ class GetQueueResponse(_message.Message):
     MAX_PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     RETRIES_FIELD_NUMBER: _ClassVar[int]
     DEFAULT_RETENTION_FIELD_NUMBER: _ClassVar[int]
+    READ_AT_FIELD_NUMBER: _ClassVar[int]
     settings: QueueSettings
     figures: QueueFigures
     groups: _containers.RepeatedCompositeFieldContainer[GroupFigures]
@@ -251,7 +252,8 @@ class GetQueueResponse(_message.Message):
     max_payload: int
     retries: str
     default_retention: DefaultRetention
-    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., figures: _Optional[_Union[QueueFigures, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[GroupFigures, _Mapping]]] = ..., has_more_groups: bool = ..., retention: _Optional[int] = ..., trimmed_retention: _Optional[int] = ..., accepts_rate_limit: bool = ..., payload_retention: _Optional[int] = ..., max_payload: _Optional[int] = ..., retries: _Optional[str] = ..., default_retention: _Optional[_Union[DefaultRetention, _Mapping]] = ...) -> None: ...
+    read_at: int
+    def __init__(self, settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., figures: _Optional[_Union[QueueFigures, _Mapping]] = ..., groups: _Optional[_Iterable[_Union[GroupFigures, _Mapping]]] = ..., has_more_groups: bool = ..., retention: _Optional[int] = ..., trimmed_retention: _Optional[int] = ..., accepts_rate_limit: bool = ..., payload_retention: _Optional[int] = ..., max_payload: _Optional[int] = ..., retries: _Optional[str] = ..., default_retention: _Optional[_Union[DefaultRetention, _Mapping]] = ..., read_at: _Optional[int] = ...) -> None: ...
 
 class DefaultRetention(_message.Message):
     __slots__ = ("retention", "payload_retention", "is_archive_full")

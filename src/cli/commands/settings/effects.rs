@@ -171,7 +171,7 @@ impl Cluster<'_> {
         if is_lower(own.time_limit, new.time_limit) {
             let late = tasks
                 .iter()
-                .filter(|task| task.claim_time < ago(new.time_limit));
+                .filter(|task| task.claim_time < ago(old, new.time_limit));
             let late = count(late.count(), has_more, "running");
             effects.extend(late.map(|tasks| format!("would end the attempt of {tasks}, unless a recent step restarted the time limit")));
         }

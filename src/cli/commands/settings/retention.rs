@@ -37,7 +37,11 @@ pub async fn keep_omitted(
         if seconds == 0 || *field(new) != 0 {
             continue;
         }
-        let old = get_queue(client, &own.queue, 0).await?;
+        let mut old = get_queue(client, &own.queue, 0).await?;
+        // The payloads of tasks that leave the archive anyway are no reason to keep a retention.
+        for archived_s in [old.retention, new.retention].into_iter().filter(|s| *s > 0) {
+            old.payload_retention = old.payload_retention.min(archived_s);
+        }
         if let Some(reason) = deletions(client, &old, &reset).await?.into_iter().next() {
             *field(new) = seconds;
             let queue = own.queue.clone();
@@ -69,12 +73,12 @@ pub async fn deletions(
         ("the kept payloads of ", false, payloads),
         ("", true, dead),
     ] {
-        let tasks = count_between(client, &new.queue, is_dead, periods).await?;
+        let tasks = count_between(client, old, is_dead, periods).await?;
         effects.extend(tasks.map(|tasks| format!("would delete {what}{tasks}")));
     }
     // Only an explicit retention exempts a queue from the size limit.
     if default.is_archive_full && own.retention > 0 && new.retention == 0 {
-        let tasks = count_between(client, &new.queue, false, [i64::MAX, 0]).await?;
+        let tasks = count_between(client, old, false, [i64::MAX, 0]).await?;
         effects.extend(tasks.map(|tasks| {
             format!("would delete the oldest of {tasks}, because the archive is full")
         }));
@@ -112,7 +116,7 @@ async fn fetch_default(
 /// Counts the dead or finished tasks that a retention of `before` seconds keeps, and one of `after` does not.
 async fn count_between(
     client: &ClientFlags,
-    queue: &str,
+    queue: &GetQueueResponse,
     is_dead: bool,
     [before, after]: [i64; 2],
 ) -> Result<Option<String>, CommandError> {
@@ -120,12 +124,11 @@ async fn count_between(
         return Ok(None);
     }
     let filter = TaskFilter {
-        queue: queue.to_owned(),
+        queue: queue.settings.clone().unwrap_or_default().queue,
         current_state: if is_dead { DEAD } else { "" }.to_owned(),
         is_archived: Some(!is_dead),
-        updated_from: ago(before),
-        // This machine's clock may be behind the server's.
-        updated_before: if after == 0 { 0 } else { ago(after) },
+        updated_from: ago(queue, before),
+        updated_before: ago(queue, after),
         ..TaskFilter::default()
     };
     let (tasks, has_more) = list_tasks(client, filter).await?;

@@ -51,9 +51,14 @@ pub async fn get_queue(
     client.read(request, TaskService::get_queue).await
 }
 
-pub fn ago(seconds: i64) -> i64 {
+/// A timestamp before the server's time, from which this machine's clock may differ.
+pub fn ago(queue: &GetQueueResponse, seconds: i64) -> i64 {
+    let now_ns = match queue.read_at {
+        0 => clock::wall_ns(),
+        read_at => read_at,
+    };
     let length_ns = seconds.saturating_mul(1_000_000_000);
-    clock::wall_ns().saturating_sub(length_ns).max(1)
+    now_ns.saturating_sub(length_ns).max(1)
 }
 
 pub fn count(tasks: usize, has_more: bool, kind: &str) -> Option<String> {

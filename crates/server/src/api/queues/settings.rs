@@ -358,6 +358,7 @@ pub fn describe_queue(
         max_payload: 0,
         accepts_rate_limit: rate_limit::can_set(view, queue),
         default_retention: None,
+        read_at: now.wall_ns,
     }
 }
 
