@@ -39,7 +39,10 @@ pub async fn keep_omitted(
         }
         let mut old = get_queue(client, &own.queue, 0).await?;
         // The payloads of tasks that leave the archive anyway are no reason to keep a retention.
-        for archived_s in [old.retention, new.retention].into_iter().filter(|s| *s > 0) {
+        for archived_s in [old.retention, new.retention]
+            .into_iter()
+            .filter(|s| *s > 0)
+        {
             old.payload_retention = old.payload_retention.min(archived_s);
         }
         if let Some(reason) = deletions(client, &old, &reset).await?.into_iter().next() {

@@ -108,12 +108,7 @@ pub fn print_task(task: &Task) -> Result<String> {
     if let Some(backoff) = &extras.backoff {
         write!(out, " backoff={}", print_backoff(backoff))?;
     }
-    if let Some(details) = &extras.error_details {
-        write!(out, " stack={:?}", details.stack_trace)?;
-    }
-    if !extras.last_error.is_empty() {
-        write!(out, " error={:?}", extras.last_error)?;
-    }
+    print_error(&mut out, task)?;
     if extras.keeps_result {
         out.push_str(" result=kept");
     }
@@ -129,6 +124,16 @@ pub fn print_task(task: &Task) -> Result<String> {
         write!(out, " payload={}", String::from_utf8_lossy(&payload))?;
     }
     Ok(out)
+}
+
+fn print_error(out: &mut String, task: &Task) -> Result<()> {
+    if let Some(details) = &task.extras.error_details {
+        write!(out, " stack={:?}", details.stack_trace)?;
+    }
+    if !task.extras.last_error.is_empty() {
+        write!(out, " error={:?}", task.extras.last_error)?;
+    }
+    Ok(())
 }
 
 /// Prints what an attempt may cost, and the actual cost of the last attempt.
