@@ -114,10 +114,35 @@ class LogsTest < SidekiqTest
     end
   end
 
-  def test_a_log_goes_last_once_it_is_sent_even_if_it_is_rejected
-    failed, running = %i[failed running].map { |state| attempt_log(0, state).tap { _1.append("line\n") } }
-    firsts = Array.new(4) { [failed, running].min_by(&:priority).tap(&:take_writes) }
-    assert_equal %i[failed running failed running], firsts.map(&:state)
+  # Adds logs, and runs one round of the sender, in which the block responds. Returns the names of each call's logs.
+  def round(pages: 1, **states, &respond)
+    @sender ||= Corndogs::Sidekiq::LogSender.new(Corndogs::Sidekiq::Settings.new(logs: :all))
+    states.each { |name, state| @sender.write(attempt_log(name, state), nil, "#{"x" * 4000}\n" * pages) }
+    calls = []
+    cluster = ->(_, request, **) { respond.call((calls << request[:writes].map { _1[:uuid] }.uniq.join).last) }
+    { :@cluster => cluster, :@due_at => 0 }.each { |name, value| @sender.instance_variable_set(name, value) }
+    @sender.send(:tick)
+    calls
+  end
+
+  def test_a_rejected_log_is_sent_last_and_alone
+    respond = ->(call) { call.include?("x") ? raise(Corndogs::Sidekiq::Rejected, "blocked") : {} }
+    assert_equal %w[xa], round(x: :failed, a: :running, &respond)
+    assert_equal "b", round(b: :completed, &respond).first
+    assert_equal %w[c x], round(c: :running, &respond) - %w[a]
+    assert_equal %w[x], round(&respond)
+  end
+
+  def test_failed_attempts_are_sent_first_and_an_outage_rejects_no_log
+    assert_equal %w[fr], round(r: :running, f: :failed) { raise Corndogs::Sidekiq::Unavailable }
+    assert_equal %w[frc], round(c: :completed) { {} }
+  end
+
+  def test_dropped_logs_go_last_in_their_rank_and_block_no_later_rank
+    respond = ->(_) { { "dropped" => [*0..99] } }
+    calls = round(pages: 16, a: :failed, b: :failed, c: :failed, d: :failed, r: :running, &respond)
+    assert_equal [3, 1], calls.map(&:size)
+    assert_includes round(&respond).first, "abcd".delete(calls.first)
   end
 
   def test_a_full_buffer_keeps_a_running_attempt

@@ -54,6 +54,9 @@ pub struct Log {
     pub has_completed: Option<bool>,
     /// When a call last included it. The server may have it even if that call failed.
     pub sent_at: Option<Instant>,
+    pub stored_at: Option<Instant>,
+    /// Set when a call that includes it is rejected, until the server stores one of its writes.
+    pub is_rejected: bool,
     is_deleted: bool,
 }
 

@@ -2,6 +2,7 @@
 
 mod attempts;
 mod pages;
+mod round;
 mod sender;
 mod writer;
 

@@ -8,7 +8,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Status};
 
-use super::attempts::{Attempts, SharedLog, TaskLogs};
+use super::attempts::{Attempts, TaskLogs};
+use super::round::{CallError, Round};
 use crate::error::is_retryable;
 use crate::proto::{TaskLogWrite, WriteTaskLogsRequest};
 use crate::{Client, Error};
@@ -20,9 +21,6 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// How long capture pauses if the server doesn't support logs.
 const PAUSE: Duration = Duration::from_secs(60);
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
-const MAX_CALL_BYTES: usize = 256 << 10;
-/// Added to the size of each write, which also keeps a call below the server's 1,000 writes.
-const WRITE_OVERHEAD: usize = 300;
 
 /// Runs until shortly after `exiting` is cancelled. Calls go to the node that the worker's client prefers.
 pub async fn send_logs(attempts: Arc<Attempts>, worker: Client, exiting: CancellationToken) {
@@ -69,33 +67,17 @@ impl Sender {
         }
     }
 
-    /// Sends each changed log once, or only those of failed attempts. The log that has waited longest goes first, so a
-    /// flood starves no other. Returns false if the server didn't store everything.
+    /// Sends each changed log once, or only those of failed attempts. Returns whether the server stored everything.
     async fn send_round(&self, includes_all: bool) -> bool {
         self.attempts.trim();
         let mut logs = self.attempts.held().clone();
         logs.retain(|log| includes_all || log.lock().has_completed == Some(false));
-        logs.sort_by_cached_key(|log| log.lock().sent_at);
-        let mut logs = logs.as_slice();
-        loop {
-            let batch = take_batch(&mut logs);
-            if batch.is_empty() {
-                return true;
-            }
-            let writes = batch.iter().map(|(_, write)| write.clone()).collect();
+        let mut round = Round::new(logs);
+        while let Some(writes) = round.next_call() {
             let response = self.call(writes).await;
-            let Ok(dropped) = response.map_err(|status| self.handle_error(&status)) else {
-                return false;
-            };
-            for (index, (log, write)) in (0..).zip(&batch) {
-                if !dropped.contains(&index) {
-                    log.lock().acknowledge(write);
-                }
-            }
-            if !dropped.is_empty() {
-                return false;
-            }
+            round.record(&response.map_err(|status| self.handle_error(&status)));
         }
+        round.is_stored
     }
 
     /// Returns the indexes of the dropped writes.
@@ -110,37 +92,24 @@ impl Sender {
         Ok(response.into_inner().dropped)
     }
 
-    fn handle_error(&self, status: &Status) {
-        let warning = match status.code() {
+    fn handle_error(&self, status: &Status) -> CallError {
+        let (error, warning) = match status.code() {
             Code::Unimplemented | Code::FailedPrecondition => {
                 self.attempts.is_paused.store(true, Ordering::Relaxed);
-                "task logs are not stored until the server is upgraded".to_owned()
+                let warning = "task logs are not stored until the server is upgraded";
+                (CallError::Unsupported, warning.to_owned())
             }
-            Code::Unauthenticated if self.client.nodes.reload_token() => return,
+            Code::Unauthenticated if self.client.nodes.reload_token() => {
+                return CallError::Unavailable;
+            }
             // The worker reports outages.
-            _ if is_retryable(status) => return,
-            code => format!("cannot send task logs: {code:?}"),
+            _ if is_retryable(status) => return CallError::Unavailable,
+            code => (
+                CallError::Rejected,
+                format!("cannot send task logs: {code:?}"),
+            ),
         };
         self.client.nodes.warn_once(&[warning]);
+        error
     }
-}
-
-/// Takes the writes of as many logs as fit in one call.
-fn take_batch<'a>(logs: &mut &'a [SharedLog]) -> Vec<(&'a SharedLog, TaskLogWrite)> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
-    while let Some((shared, rest)) = logs.split_first() {
-        let mut log = shared.lock();
-        let writes = log.writes();
-        let sizes = writes.iter().map(|write| write.text.len() + WRITE_OVERHEAD);
-        bytes += sizes.sum::<usize>();
-        if bytes > MAX_CALL_BYTES {
-            break;
-        }
-        if !writes.is_empty() {
-            log.sent_at = Some(Instant::now());
-        }
-        batch.extend(writes.into_iter().map(|write| (shared, write)));
-        *logs = rest;
-    }
-    batch
 }

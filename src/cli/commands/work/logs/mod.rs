@@ -3,6 +3,7 @@
 mod attempt;
 mod lines;
 mod pages;
+mod round;
 mod sender;
 
 pub use attempt::{LogMode, SharedLog, TaskLogs};

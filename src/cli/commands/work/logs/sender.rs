@@ -11,7 +11,8 @@ use futures::future::pending;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Request, Status};
 
-use super::attempt::{LogMode, SharedLog, TaskLogs};
+use super::attempt::{LogMode, TaskLogs};
+use super::round::{CallError, Round};
 use crate::cli::connection::client::{ClientFlags, ServiceClient, TaskService};
 use crate::clock;
 use crate::proto::v1alpha1::{TaskLogWrite, WriteTaskLogsRequest};
@@ -23,9 +24,6 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// How long capture pauses if the server doesn't support logs.
 const PAUSE: Duration = Duration::from_secs(60);
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
-const MAX_CALL_BYTES: usize = 256 << 10;
-/// Added to the size of each write, which also keeps a call below the server's 1,000 writes.
-const WRITE_OVERHEAD: usize = 300;
 
 pub struct Sender {
     logs: Rc<TaskLogs>,
@@ -81,33 +79,17 @@ impl Sender {
         _ = timeout(EXIT_TIMEOUT, flushed).await;
     }
 
-    /// Sends each changed log once, or only those of failed attempts. The log that has waited longest goes first, so a
-    /// flood starves no other. Returns false if the server didn't store everything.
+    /// Sends each changed log once, or only those of failed attempts. Returns whether the server stored everything.
     async fn send_round(&mut self, includes_all: bool) -> bool {
         self.logs.trim();
         let mut logs = self.logs.held.borrow().clone();
         logs.retain(|log| includes_all || log.lock().has_succeeded == Some(false));
-        logs.sort_by_cached_key(|log| log.lock().sent_at);
-        let mut logs = logs.as_slice();
-        loop {
-            let batch = take_batch(&mut logs);
-            if batch.is_empty() {
-                return true;
-            }
-            let writes = batch.iter().map(|(_, write)| write.clone()).collect();
-            let called = self.call(writes).await;
-            let Ok(dropped) = called.map_err(|status| self.handle_error(&status)) else {
-                return false;
-            };
-            for (index, (log, write)) in (0..).zip(&batch) {
-                if !dropped.contains(&index) {
-                    log.lock().acknowledge(write);
-                }
-            }
-            if !dropped.is_empty() {
-                return false;
-            }
+        let mut round = Round::new(logs);
+        while let Some(writes) = round.next_call() {
+            let response = self.call(writes).await;
+            round.record(&response.map_err(|status| self.handle_error(&status)));
         }
+        round.is_stored
     }
 
     /// Returns the indexes of the dropped writes.
@@ -124,7 +106,7 @@ impl Sender {
         Ok(response.map_err(|_| unavailable())??.into_inner().dropped)
     }
 
-    fn handle_error(&mut self, status: &Status) {
+    fn handle_error(&mut self, status: &Status) -> CallError {
         self.service = None;
         let is_unsupported =
             [Code::Unimplemented, Code::FailedPrecondition].contains(&status.code());
@@ -140,25 +122,10 @@ impl Sender {
         if !is_node_failure(status) && self.warned.insert(kind) {
             print_note(&format!("warning: {problem}: {}", format_status(status)));
         }
-    }
-}
-
-/// Takes the writes of as many logs as fit in one call.
-fn take_batch<'a>(logs: &mut &'a [SharedLog]) -> Vec<(&'a SharedLog, TaskLogWrite)> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
-    while let Some((shared, rest)) = logs.split_first() {
-        let mut log = shared.lock();
-        let writes = log.writes();
-        let sizes = writes.iter().map(|write| write.text.len() + WRITE_OVERHEAD);
-        bytes += sizes.sum::<usize>();
-        if bytes > MAX_CALL_BYTES {
-            break;
+        match is_unsupported {
+            true => CallError::Unsupported,
+            false if is_node_failure(status) => CallError::Unavailable,
+            false => CallError::Rejected,
         }
-        if !writes.is_empty() {
-            log.sent_at = Some(clock::monotonic());
-        }
-        batch.extend(writes.into_iter().map(|write| (shared, write)));
-        *logs = rest;
     }
-    batch
 }

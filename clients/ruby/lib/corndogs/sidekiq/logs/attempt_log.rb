@@ -11,12 +11,15 @@ module Corndogs
       # The start and the end of a long line that are kept. The end often names the final error.
       HEAD_BYTES = PAGE_BYTES - TRUNCATED.bytesize
       TAIL_BYTES = 900
-      RANKS = { failed: 0, running: 1, completed: 2 }.freeze
+      RANKS = { failed: 0, running: 1, completed: 2, rejected: 3 }.freeze
       Page = Struct.new(:number, :offset, :text, :stored_bytes)
       private_constant :Page
 
       # Every ending except a completion is :failed.
       attr_accessor :state
+      # Set when a call that includes it is rejected, until the server stores one of its writes.
+      attr_accessor :rejected
+      attr_reader :stored_at
 
       # Converts a line to parts of valid UTF-8 that each fit into a page.
       def self.parts(bytes)
@@ -33,14 +36,17 @@ module Corndogs
         @id = { uuid: task.uuid, attempt: task.attempt }
         @pages = [Page.new(0, 0, +"", 0)]
         @state = :running
-        @sent_at = 0.0
+        @sent_at = @stored_at = 0.0
+        @rejected = false
       end
 
       def bytesize = @pages.sum { |page| page.text.bytesize }
       def unsent? = @discarding || @pages.any? { |page| page_unsent?(page) }
 
-      # A log that has just been sent goes last, so that neither a flood nor a rejected log starves the others.
-      def priority = [@sent_at, RANKS.fetch(state), bytesize]
+      def rank = RANKS.fetch(rejected ? :rejected : state)
+
+      # Within its rank, a log that has just been sent goes last, so that a flood doesn't starve the others.
+      def priority = [rank, @sent_at, bytesize]
 
       def append(line)
         return if @pages.empty?
@@ -70,6 +76,8 @@ module Corndogs
       end
 
       def confirm(write)
+        @stored_at = Clock.now
+        @rejected = false
         @discarding = false if write[:discard]
         @pages.find { |page| page.number == write[:page] }&.stored_bytes = write[:text]&.bytesize
         @pages = @pages.select { |page| page_unsent?(page) || page.equal?(@pages.last) }

@@ -9,9 +9,6 @@ module Corndogs
       AFTER_FAILURE = 0.01
       EXIT_TIMEOUT = 1
       PAUSE = 60
-      # One more log, of 16 pages, still fits into 256 KiB and 1,000 writes.
-      FULL_CALL_BYTES = 180 << 10
-      FULL_CALL_WRITES = 980
       UNSUPPORTED = %w[unimplemented failed_precondition].freeze
 
       def initialize(settings)
@@ -87,12 +84,11 @@ module Corndogs
       def tick
         @lock.synchronize { @wake.wait(@lock, [@due_at - Clock.now, 0].max) unless @urgent && @accepted }
         sleep AFTER_FAILURE
-        logs = @lock.synchronize { due_logs.sort_by(&:priority) }
+        logs = @lock.synchronize { due_logs }
         return if logs.empty? || paused?
 
         @accepted = false
-        nil while (stored = store(take(logs))) && logs.any?
-        @accepted = stored
+        @accepted = LogRound.new(logs, @lock).run { |writes| !paused? && store(writes) }
       end
 
       # After an error, failures wait for the next interval too.
@@ -104,27 +100,21 @@ module Corndogs
         @buffer.logs
       end
 
-      def take(logs)
-        writes = []
-        bytes = 0
-        while bytes < FULL_CALL_BYTES && writes.size < FULL_CALL_WRITES && (log = logs.shift)
-          taken = @lock.synchronize { log.unsent? ? log.take_writes : [] }
-          bytes += JSON.generate(taken).bytesize
-          writes.concat([log].product(taken))
-        end
-        writes
-      end
-
       # Returns whether the server has stored everything.
       def store(writes)
-        return true if writes.empty?
-
         dropped = @cluster.call("WriteTaskLogs", { writes: writes.map(&:last) }, retry_for: 0).fetch("dropped", [])
         writes.each_with_index { |(log, write), index| change(log) { log.confirm(write) } unless dropped.include?(index) }
         dropped.empty?
       rescue Error => e
-        e.is_a?(Rejected) && UNSUPPORTED.include?(e.code) ? pause : Background.warn("Cannot send task logs: #{e.message}")
+        report(e, writes.map(&:first))
         false
+      end
+
+      def report(error, logs)
+        return pause if error.is_a?(Rejected) && UNSUPPORTED.include?(error.code)
+
+        logs.each { |log| log.rejected = true } unless error.is_a?(Unavailable)
+        Background.warn("Cannot send task logs: #{error.message}")
       end
 
       def pause
