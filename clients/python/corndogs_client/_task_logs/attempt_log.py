@@ -81,10 +81,17 @@ class AttemptLog:
         *lines, rest = (_UP_AND_DOWN.sub("\r", text) if _CURSOR_UP in text else text).split("\n")
         for line in lines:
             if line or source not in self._ended_early:
-                self._append_printed(line)
+                self._append_printed(self._keep_start(line))
             self._ended_early.discard(source)
         if rest:
-            self.open_lines[source] = now() if lines else began, shortened(_last_update(rest))
+            self.open_lines[source] = now() if lines else began, shortened(_last_update(self._keep_start(rest)))
+
+    def _keep_start(self, line: str) -> str:
+        """Stores any words before the first carriage return, which may be a message. Returns the rest."""
+        if (end := line.find("\r")) <= 0 or not any(map(str.isalpha, line[:end])):
+            return line
+        self._append_printed(line[: end + 1])
+        return line[end:]
 
     def end_lines(self, min_age_s: float = 0, with_bars: bool = True) -> None:
         for source, (began, line) in list(self.open_lines.items()):

@@ -85,3 +85,12 @@ def test_nested_progress_bar_is_condensed(log: AttemptLog) -> None:
         log.write(STDERR, piece)
     log.end_lines()
     assert text(log) == "@outer\n@inner\n"
+
+
+@pytest.mark.parametrize("size", [1, 100])
+def test_text_before_the_first_carriage_return_is_kept(log: AttemptLog, size: int) -> None:
+    printed = "bad value\rrest\n1%\r2%\r3%\r\nlast\r"
+    for start in range(0, len(printed), size):
+        log.write(STDOUT, printed[start : start + size])
+    log.end_lines()
+    assert text(log) == "@bad value\n@rest\n@3%\n@last\n"

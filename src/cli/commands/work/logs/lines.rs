@@ -1,6 +1,6 @@
 //! Divides a program's output into timestamped lines.
 
-use std::mem::take;
+use std::mem::{replace, take};
 use std::time::Duration;
 
 use super::pages::{PAGE_BYTES, Pages};
@@ -22,6 +22,8 @@ pub struct Lines {
     text: Vec<u8>,
     /// After a carriage return, further text replaces the line, as on a terminal.
     has_returned: bool,
+    /// Whether the line has had a carriage return. Words before the first one are kept: they may be a message.
+    is_bar: bool,
     /// Whether the line was flushed, so that its newline adds no empty line.
     is_flushed: bool,
     pub flush_at: Option<Duration>,
@@ -43,7 +45,10 @@ impl Lines {
                 if !(self.is_flushed && self.text.is_empty()) {
                     self.emit(pages);
                 }
-                self.is_flushed = false;
+                (self.is_flushed, self.is_bar) = (false, false);
+            } else if !replace(&mut self.is_bar, true) && self.has_letters() {
+                self.emit(pages);
+                self.is_flushed = true;
             }
             piece = &piece[at + 1..];
         }
@@ -51,6 +56,10 @@ impl Lines {
         if !self.text.is_empty() && *self.flush_at.get_or_insert(now + UNTERMINATED_DELAY) <= now {
             self.flush(pages);
         }
+    }
+
+    fn has_letters(&self) -> bool {
+        String::from_utf8_lossy(&self.text).contains(char::is_alphabetic)
     }
 
     fn extend(&mut self, text: &[u8]) {
@@ -128,6 +137,12 @@ mod tests {
     fn progress_bar_is_sampled() {
         let lines = logged(&[(0, b"\r1%\r2%"), (1, b"\r3%\r4%"), (1, b"\ndone\n")]);
         assert_eq!(lines, ["4%", "done"]);
+    }
+
+    #[test]
+    fn text_before_the_first_carriage_return_is_kept() {
+        let lines = logged(&[(0, b"bad value\rrest\n1%\r2%\r3%\r\nlast\r")]);
+        assert_eq!(lines, ["bad value", "rest", "3%", "last"]);
     }
 
     #[test]
