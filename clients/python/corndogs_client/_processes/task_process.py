@@ -143,7 +143,7 @@ class TaskProcess:
             return False
         with self._lock, suppress(ConnectionError):
             if is_late or not held.is_reported:
-                self._socket.sendall(messages.encode(message))
+                capture.call_muted(self._socket.sendall, messages.encode(message))
                 return True
         return False
 

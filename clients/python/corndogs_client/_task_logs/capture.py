@@ -65,7 +65,7 @@ class _Entry:
         if prefix := _REDUNDANT_PREFIX.match(text):
             text = text[prefix.end() :]
         level = "" if self.level in text[:60] else self.level
-        copy(self.sink, Late(level, self.deferred_at) if is_late else level, text.removesuffix("\n"))
+        call_muted(copy, self.sink, Late(level, self.deferred_at) if is_late else level, text.removesuffix("\n"))
 
 
 class _Handling:
@@ -127,6 +127,11 @@ def call_with(sink: Sink | None, function: Original, /, *args: Any, **kwargs: An
         return function(*args, **kwargs)
     finally:
         current.reset(token)
+
+
+def call_muted(function: Original, /, *args: Any) -> Any:
+    """Calls a function without capture, so that a signal handler or a finalizer that logs cannot reenter it."""
+    return _collect(None, function, *args)
 
 
 def copy(sink: Sink, source: Source | Late, text: str) -> None:

@@ -8,14 +8,16 @@ import codecs
 import os
 import select
 import subprocess
+import sys
 import threading
 from contextlib import ExitStack, suppress
 from typing import Any
 
 from . import capture
 
-# How long the output of an exited subprocess may take. One of its own subprocesses may keep the pipe open.
+# How long the output of an exited subprocess may take if this process's own stream is blocked.
 _DRAIN_S = 0.2
+# One read empties a pipe.
 _READ_BYTES = 1 << 20
 _relays: set["_Relay"] = set()
 
@@ -37,6 +39,9 @@ class _Relay(threading.Thread):
     def __init__(self, process: "subprocess.Popen[Any]", sink: capture.Sink, descriptor: int, stack: ExitStack) -> None:
         super().__init__(name="corndogs-subprocess", daemon=True)
         self.process, self._sink, self.was_awaited = process, sink, False
+        self._progress = threading.Condition()
+        self._reads = self._copied_reads = 0
+        self._source = id(self), 0
         with ExitStack() as files:
             self.target = files.enter_context(open(os.dup(descriptor), "wb", 0))
             reader, self.writer = os.pipe()
@@ -47,15 +52,43 @@ class _Relay(threading.Thread):
         _relays.add(self)
 
     def run(self) -> None:
-        source, decode = (id(self), 0), codecs.getincrementaldecoder("utf-8")("replace").decode
+        decode = codecs.getincrementaldecoder("utf-8")("replace").decode
         # If the target is closed, the subprocess gets SIGPIPE, as it would without capture.
         with self.reader, self.target, suppress(OSError):
-            while data := self.reader.read(_READ_BYTES):
-                capture.copy(self._sink, source, decode(data))
+            while data := self._read():
+                capture.copy(self._sink, self._source, decode(data))
                 while data := data[self.target.write(data) or 0 :]:
                     select.select([], [self.target], [])
-        capture.copy(self._sink, source, "\r\n")
+                self._mark_copied(self._reads)
+        capture.copy(self._sink, self._source, "\r\n")
+        self._mark_copied(sys.maxsize)
         _relays.discard(self)
+
+    def _is_readable(self, timeout_ms: int | None) -> bool:
+        poll = select.poll()
+        poll.register(self.reader, select.POLLIN)
+        return bool(poll.poll(timeout_ms))
+
+    def _read(self) -> bytes:
+        self._is_readable(None)
+        with self._progress:
+            self._reads += 1
+            return self.reader.read(_READ_BYTES)
+
+    def _mark_copied(self, reads: int) -> None:
+        with self._progress:
+            self._copied_reads = reads
+            self._progress.notify_all()
+
+    def catch_up(self) -> None:
+        """Waits for what is in the pipe now, and not for its end: a background process may keep it open."""
+        with self._progress:
+            reads = self._reads
+            # The pipe may have been closed.
+            with suppress(ValueError):
+                reads += self._is_readable(0)
+            self._progress.wait_for(lambda: self._copied_reads >= reads, _DRAIN_S)
+        capture.call_muted(capture.copy, self._sink, self._source, "\r\n")
 
 
 def _start(start: capture.Original, process: "subprocess.Popen[Any]", /, *args: Any, **options: Any) -> None:
@@ -84,7 +117,15 @@ def _wait(wait: capture.Original, /, *args: Any, **options: Any) -> Any:
 def _system(system: capture.Original, command: Any) -> Any:
     if capture.current.get() is None:
         return system(command)
-    code = subprocess.call(command, shell=True, close_fds=False, restore_signals=False)
+    try:
+        process = subprocess.Popen(os.fsdecode(command), shell=True, close_fds=False, restore_signals=False)
+    except OSError as error:
+        # Without a number, it comes from a signal handler. The original reports a failure to start as a status.
+        if error.errno is None:
+            raise
+        return system(command)
+    with process:
+        code = process.wait()
     return code << 8 if code >= 0 else -code
 
 
@@ -93,7 +134,7 @@ def drain() -> None:
     for relay in _relays.copy():
         if getattr(relay.process, "returncode", None) is not None and not relay.was_awaited:
             relay.was_awaited = True
-            relay.join(_DRAIN_S)
+            relay.catch_up()
 
 
 def detach() -> None:

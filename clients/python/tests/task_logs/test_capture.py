@@ -186,3 +186,69 @@ subprocess.Popen("cat; echo survived >&2", shell=True, stdin=reader)
 subprocesses.detach()
 """)
     assert stderr == "survived\n"
+
+
+def test_os_system_accepts_and_rejects_the_same_arguments() -> None:
+    run("""
+from pathlib import Path
+from corndogs_client._task_logs import subprocesses
+def outcome(command):
+    try:
+        return os.system(command=command)
+    except Exception as error:
+        return type(error)
+commands = Path("false"), b"exit 3", "", "kill $$", ["true"], None, "a\\0", ": " + "x" * (4 << 20)
+expected = [outcome(command) for command in commands]
+subprocesses.install()
+assert (actual := [outcome(command) for command in commands]) == expected, (actual, expected)
+""")
+
+
+def test_background_process_that_keeps_the_pipe_delays_nothing() -> None:
+    captured, stderr = run("""
+import subprocess, time
+from corndogs_client._task_logs import subprocesses
+subprocesses.install()
+subprocesses._DRAIN_S = 5
+reader, writer = os.pipe()
+began = time.monotonic()
+for command in "true", "printf a >&2":
+    subprocess.run(f"cat /dev/fd/{reader} & {command}", shell=True, pass_fds=[reader])
+    print("b", file=sys.stderr, flush=True)
+assert time.monotonic() - began < 5
+""")
+    assert (captured.replace("|", "").split(), stderr) == (list("bab"), "b\nab\n")
+
+
+@pytest.mark.parametrize("logger", ["log", "forwarding"])
+def test_signal_handler_that_logs_does_not_reenter_the_sink(logger: str) -> None:
+    captured, _ = run(f"""
+import signal
+class Forward(logging.Handler):
+    def emit(self, record):
+        log.handle(record)
+forwarding = logging.getLogger("forwarding")
+forwarding.handlers, log.handlers = [Forward()], [early]
+signal.signal(signal.SIGUSR1, lambda *_: log.error("signal"))
+def interrupted(source, text):
+    captured.append("begin")
+    if text == "record":
+        signal.raise_signal(signal.SIGUSR1)
+    captured.append("end")
+capture.current.set(interrupted)
+{logger}.error("record")
+""")
+    assert captured == "begin|end"
+
+
+def test_signal_handler_that_logs_does_not_split_a_task_process_message() -> None:
+    captured, _ = run("""
+import signal, threading
+from types import SimpleNamespace
+from corndogs_client._processes.task_process import TaskProcess
+signal.signal(signal.SIGUSR1, lambda *_: log.error("signal"))
+socket = SimpleNamespace(sendall=lambda _: signal.raise_signal(signal.SIGUSR1))
+process = SimpleNamespace(_pid=os.getpid(), _lock=threading.RLock(), _socket=socket)
+assert TaskProcess.send(process, SimpleNamespace(is_reported=False), "a step")
+""")
+    assert captured == ""
