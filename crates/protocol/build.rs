@@ -89,6 +89,7 @@ const HIDDEN_FIELDS: &[&str] = &[
     "GetLimitsResponse.is_name_taken",
     "PutScheduleRequest.declared_by",
     "Schedule.is_paused_by_file",
+    "Schedule.is_taken_from_file",
     "ExtendTaskResponse.exceeded_time_limit",
     "FailTaskRequest.payload",
     "GetQueueResponse.max_payload",

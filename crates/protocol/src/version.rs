@@ -161,7 +161,7 @@ gates! {
     10 STATE_PAUSES "A queue's settings can pause single states."
     10 BULK_CLAIM_TIMEOUTS "A bulk update's timeout replaces a task's claim timeout."
     10 OVERRUNS "A task stores the attempt that exceeded its queue's time limit, whose retry waits for the handler's end."
-    10 LOG_OWNERS "A page of a task log stores its task's uuid."
+    10 LOG_OWNERS "A page of a task log stores its task's uuid and its retention, and can mark the log's deletion."
     10 SCHEDULE_SOURCES "A schedule stores who declared it, a pause keeps its author, and a denied author is a reason to skip a tick."
 }
 

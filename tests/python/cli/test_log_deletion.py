@@ -8,7 +8,7 @@ from test_task_logs import Shop
 
 
 def test_operator_deletes_the_logs_of_a_task_and_then_of_its_queue(server: Server, tmp_path: Path) -> None:
-    shop, uuids = Shop(server.port, tmp_path).wait_for_version(), []
+    shop, uuids = Shop(server.port, tmp_path).wait_for_version(10), []
     for _ in range(3):
         shop.call("SubmitTask", queue="q")
         uuids.append(shop.call("GetNextTask", queue="q")["task"]["uuid"])
@@ -17,7 +17,7 @@ def test_operator_deletes_the_logs_of_a_task_and_then_of_its_queue(server: Serve
 
     assert shop.run("task", "delete-logs", uuids[0]).stdout == b"deleted the log of 1 attempt\n"
     shown = shop.run("task", "logs", uuids[0])
-    assert b"secret" not in shown.stdout and b"lost its log to an operator" in shown.stderr
+    assert b"secret" not in shown.stdout and b"an operator has deleted it" in shown.stderr
     assert b"CORNDOGS_TASK_LOGS" not in shown.stderr
 
     assert b"nothing was done" in shop.run("queue", "delete-logs", "q", code=USAGE).stderr

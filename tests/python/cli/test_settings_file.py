@@ -215,7 +215,7 @@ def test_spellings_of_kubernetes_and_crontabs_are_read_as_they_are_meant(sh: Set
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("line", ["[queue.q{}]", "q{} = {{ a = 1 }}", "q{}.fair = true"])
+@pytest.mark.parametrize("line", ["[queue.q{}]", "q{} = {{ a = 1 }}", "q{}.fair = true", "a.a.q{}.a = 1"])
 def test_too_many_objects_are_rejected_before_they_take_memory(line: str, tmp_path: Path) -> None:
     (tmp_path / "file").write_text("[queue]\n" + "".join(line.format(number) + "\n" for number in range(600_000)))
     script = 'ulimit -d 400000; exec "$0" settings diff file'

@@ -40,6 +40,8 @@ def test_shorter_retentions_count_the_tasks_that_they_delete(sh: Settings, tmp_p
     assert code == FAILED and expected[0] in shown
     sh("limit set obsolete --amount 1")
     assert expected[0] in sh.apply(file, "--prune", USAGE)
+    assert sh.apply(file + "\nmax-attempts = 2", "--keep-retentions").count("because the file's would delete") == 3
+    assert (sh.queue("mail")["payload_retention"], sh.queue("mail")["default_max_attempts"]) == (86_400, 2)
     assert (sh.listed("--status completed"), sh.listed("--status dead")) == (finished, [dead])
 
 

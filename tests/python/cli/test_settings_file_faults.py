@@ -11,7 +11,7 @@ from polling import until
 from servers import BINARY, PATIENCE, Cluster, Server, environment
 from test_cli import DONE
 from test_cli_failover import MARKER, failing_node
-from test_settings_file import Settings
+from test_settings_file import Settings, call
 
 
 def many(version: int) -> str:
@@ -98,6 +98,23 @@ def test_apply_waits_for_the_server_and_then_for_its_cluster_version(start: Any,
         finally:
             apply.kill()
     assert Settings(server.port).queue("q")["time_limit"] == 5
+
+
+def test_apply_with_wait_continues_after_an_outage_between_its_writes(server: Server, tmp_path: Path) -> None:
+    (file := tmp_path / "file").write_text(text := "".join(f"[limit.l{number}]\nqueue = 'q{number}'\n" for number in range(200)))
+    command = [BINARY, "settings", "apply", file, "--wait", "5m", "--deadline", "1s", "--port", str(server.port)]
+    with open(tmp_path / "log", "wb") as log, subprocess.Popen(command, stdout=log, stderr=log, env=environment()) as apply:
+        try:
+            until(lambda: call(server, "GetLimits", {"name": "l0"}))
+            server.process.kill()
+            server.process.wait()
+            until(lambda: "retrying" in (tmp_path / "log").read_text() or apply.poll() is not None)
+            server.start_again()
+            assert apply.wait(PATIENCE) == DONE
+        finally:
+            apply.kill()
+    assert "200 created" in (tmp_path / "log").read_text()
+    Settings(server.port).diff(text, code=DONE)
 
 
 @pytest.mark.slow

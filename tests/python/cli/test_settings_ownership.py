@@ -25,6 +25,7 @@ def test_pruning_follows_who_declared_a_schedule_and_not_its_name(server: Server
     for name in "weekly", "edited", "taken":
         call(server, "PutSchedule", {"name": name, "cron": "@daily"})
     sh("schedule update edited --priority 3")
+    sh("schedule set weekly --cron @weekly")
     sh("schedule pause weekly")
     sh("schedule set billing.nightly --cron @daily --metadata app=billing")
     assert "over from an application" in sh.apply("[schedule.taken]\ncron = '@yearly'\n[schedule.old-client]\ncron = '@daily'")
@@ -54,7 +55,7 @@ def test_file_ends_only_the_pause_that_a_file_began(sh: Settings) -> None:
         sh.diff(f"[schedule.s]\ncron = '@daily'\n{paused}", code=DONE)
         return bool(sh.schedule("s")["paused"])
 
-    assert [apply(line) for line in ("paused = true", "priority = 1", "paused = false", "paused = true")] == [True, True, False, True]
+    assert [apply(line) for line in ("paused = true", "", "paused = true", "paused = false", "paused = true")] == [True, False] * 2 + [True]
     sh("schedule pause s")
     assert [apply(line) for line in ("paused = false", "paused = true\npriority = 1", "paused = false")] == [True] * 3
 
@@ -74,10 +75,26 @@ def test_schedule_of_an_author_who_has_left_names_the_reason_and_is_taken_over(s
     company.set_oncall(False)
     until(lambda: "no longer authorized" in company.deploy.schedule("a")["skip_reason"])
     assert "oncall (may no longer submit" in company.deploy.text("schedule get a")
+    assert "author denied" in company.deploy.text("schedule list")
     assert "over from oncall" in company.deploy.diff(file)
     company.deploy.apply(file)
     submitted = company.deploy.schedule("a")["submitted"]
     until(lambda: company.deploy.schedule("a")["submitted"] > submitted)
+
+
+def test_apply_takes_back_a_schedule_that_an_operator_has_changed_and_restored(start: Any, tmp_path: Any) -> None:
+    company, file = Company(start, tmp_path), "[schedule.a]\ncron = '@daily'"
+    company.deploy.apply(file)
+    for command in "pause a", "resume a":
+        company.oncall(f"schedule {command}")
+    assert company.reader.diff(file, code=DONE) == "No changes.\n"
+    for cron in "@hourly", "@daily":
+        company.oncall(f"schedule update a --cron {cron}")
+    assert "over from oncall" in company.reader.diff(file)
+    company.deploy.apply(file)
+    assert company.deploy.schedule("a")["author"] == "deploy"
+    company.oncall("schedule pause a")
+    assert "would end its pause" in company.reader.diff(file.replace(".a", ".b"), "--prune")
 
 
 def test_file_of_a_team_is_rejected_before_any_change_if_a_name_is_taken(start: Any, tmp_path: Any) -> None:

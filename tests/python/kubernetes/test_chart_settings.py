@@ -103,8 +103,12 @@ def test_job_waits_for_the_certificate_and_passes_the_network_policy() -> None:
 
 @pytest.mark.parametrize(("tag", "retries"), [("", 0), ("0.6.0", 1)])
 def test_job_waits_in_its_command_and_fails_at_the_first_conflict_unless_the_image_cannot_wait(tag: str, retries: int) -> None:
-    [job] = [doc for doc in documents({"settings": {"queue": {"mail": {}}}, "image": {"tag": tag}}).values() if "podFailurePolicy" in doc.get("spec", {})]
-    [container] = job["spec"]["template"]["spec"]["containers"]
-    assert {"name": "CORNDOGS_SETTINGS_WAIT", "value": f"{job['spec']['activeDeadlineSeconds']}s"} in container["env"]
-    assert job["spec"]["backoffLimit"] == retries
-    assert job["metadata"]["annotations"]["helm.sh/hook-delete-policy"] == "before-hook-creation"
+    docs = documents({"settings": {"queue": {"mail": {}}}, "image": {"tag": tag}})
+    rollback, upgrade = jobs = [doc for doc in docs.values() if "podFailurePolicy" in doc.get("spec", {})]
+    for job in jobs:
+        variables = {one["name"]: one["value"] for one in job["spec"]["template"]["spec"]["containers"][0]["env"]}
+        assert variables["CORNDOGS_SETTINGS_WAIT"] == f"{job['spec']['activeDeadlineSeconds']}s"
+        assert ("CORNDOGS_SETTINGS_KEEP_RETENTIONS" in variables) == (job is rollback)
+        assert job["spec"]["backoffLimit"] == retries
+        assert job["metadata"]["annotations"]["helm.sh/hook-delete-policy"] == "before-hook-creation"
+    assert [job["metadata"]["annotations"]["helm.sh/hook"] for job in (rollback, upgrade)] == ["post-rollback", "post-install,post-upgrade"]

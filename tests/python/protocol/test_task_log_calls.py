@@ -221,12 +221,14 @@ def test_logs_expire(start, clock):
 
 def test_shorter_retention_applies_to_existing_logs(start, clock):
     api = Api(start(clock=clock))
+    until(lambda: "stages" in api.call("ListTasks").get("capabilities", []))
     old, new = api.running(), api.running()
     api.write(old, "old")
-    clock.advance(3000)
+    clock.advance(4000)
     api.write(new, "new")
     api.server.stop()
-    clock.advance(1000)
+    # Like every duration, a log's age excludes the time in which no node was running.
+    clock.advance(4000)
     api = Api(start("--task-log-retention", "1h", home=api.server.home, clock=clock))
     until(lambda: api.read(old) == [])
     assert api.read(new) == ["new"]
@@ -271,6 +273,28 @@ def test_deletion_covers_all_attempts_and_queues_of_a_task_and_no_other(api):
     assert api.call("DeleteTaskLogs", queue="orders") == {"deleted": "20"}
     assert api.error("DeleteTaskLogs")["code"] == api.error("DeleteTaskLogs", uuid=uuid, queue="moved")["code"] == "invalid_argument"
     assert api.error("DeleteTaskLogs", uuid=uuid[:-12] + "0" * 12)["code"] == "not_found"
+
+
+@pytest.mark.parametrize("owner", ["uuid", "queue"])
+def test_running_attempt_cannot_send_its_deleted_log_again(api, owner):
+    until(lambda: "stages" in api.call("ListTasks").get("capabilities", []))
+    uuid = api.running()
+    api.write(uuid, "secret\n" * 1000)
+    target = {owner: uuid if owner == "uuid" else "orders"}
+    assert [api.call("DeleteTaskLogs", **target) for _ in range(2)] == [{"deleted": "1"}, {}]
+    api.write(uuid, "secret\n" * 1001)
+    api.write(uuid, "secret", page=1, offset=PAGE)
+    assert api.call("ReadTaskLogs", uuid=uuid) == {"absence": "an operator has deleted it"}
+    api.call("FailTask", uuid=uuid, attempt=1)
+    api.write(api.claim(), "retry", attempt=2)
+    assert (api.read(uuid), api.read(uuid, attempt=1)) == (["retry"], [])
+
+
+def test_write_that_differs_only_after_the_first_page_erases_nothing(api):
+    uuid, start = api.running(), "x" * 5000 + "\n"
+    api.write(uuid, start + "first\n")
+    assert "warnings" in api.call("WriteTaskLogs", writes=[{"uuid": uuid, "attempt": 1, "text": start + "another\n"}])
+    assert api.read(uuid) == [start + "first\n" + start + "another\n"]
 
 
 @pytest.mark.parametrize("calls", ["one", "several"])

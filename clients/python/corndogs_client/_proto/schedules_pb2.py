@@ -16,43 +16,43 @@ _sym_db = _symbol_database.Default()
 from corndogs_client._proto import corndogs_pb2 as corndogs__client_dot___proto_dot_corndogs__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&corndogs_client/_proto/schedules.proto\x12\x18\x63orndogs_client.v1alpha1\x1a%corndogs_client/_proto/corndogs.proto\"\xee\x01\n\x12PutScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04\x63ron\x18\x02 \x01(\t\x12\x11\n\ttime_zone\x18\x03 \x01(\t\x12\x0e\n\x06paused\x18\x04 \x01(\x08\x12\x35\n\x06missed\x18\x05 \x01(\x0e\x32%.corndogs_client.v1alpha1.MissedTicks\x12\x39\n\x04task\x18\x06 \x01(\x0b\x32+.corndogs_client.v1alpha1.SubmitTaskRequest\x12\x12\n\nkeep_pause\x18\x07 \x01(\x08\x12\x13\n\x0b\x64\x65\x63lared_by\x18\x08 \x01(\t\"K\n\x13PutScheduleResponse\x12\x34\n\x08schedule\x18\x01 \x01(\x0b\x32\".corndogs_client.v1alpha1.Schedule\"\xbe\x04\n\x08Schedule\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04\x63ron\x18\x02 \x01(\t\x12\x11\n\ttime_zone\x18\x03 \x01(\t\x12\x0e\n\x06paused\x18\x04 \x01(\x08\x12\x35\n\x06missed\x18\x05 \x01(\x0e\x32%.corndogs_client.v1alpha1.MissedTicks\x12\x39\n\x04task\x18\x06 \x01(\x0b\x32+.corndogs_client.v1alpha1.SubmitTaskRequest\x12\x11\n\tnext_tick\x18\x07 \x01(\x03\x12\x11\n\tlast_tick\x18\x08 \x01(\x03\x12\x16\n\x0elast_task_uuid\x18\t \x01(\t\x12\x11\n\tsubmitted\x18\n \x01(\x03\x12\x0f\n\x07skipped\x18\x0b \x01(\x03\x12\x12\n\nnext_ticks\x18\x0c \x03(\x03\x12\x14\n\x0clast_skipped\x18\r \x01(\x03\x12\x13\n\x0bskip_reason\x18\x0e \x01(\t\x12\x39\n\x06recent\x18\x0f \x03(\x0b\x32).corndogs_client.v1alpha1.ScheduleOutcome\x12\x14\n\x0clast_success\x18\x10 \x01(\x03\x12\x1c\n\x14\x63onsecutive_failures\x18\x11 \x01(\x03\x12\x17\n\x0f\x66\x61iled_attempts\x18\x12 \x01(\x03\x12\x13\n\x0b\x64\x65\x63lared_by\x18\x13 \x01(\t\x12\x0e\n\x06\x61uthor\x18\x14 \x01(\t\x12\x18\n\x10is_author_denied\x18\x15 \x01(\x08\x12\x19\n\x11is_paused_by_file\x18\x16 \x01(\x08\"V\n\x14\x43heckScheduleRequest\x12>\n\x08schedule\x18\x01 \x01(\x0b\x32,.corndogs_client.v1alpha1.PutScheduleRequest\"M\n\x15\x43heckScheduleResponse\x12\x34\n\x08schedule\x18\x01 \x01(\x0b\x32\".corndogs_client.v1alpha1.Schedule\"1\n\x12GetScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05ticks\x18\x02 \x01(\x05\"K\n\x13GetScheduleResponse\x12\x34\n\x08schedule\x18\x01 \x01(\x0b\x32\".corndogs_client.v1alpha1.Schedule\"4\n\x14ListSchedulesRequest\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\t\x12\r\n\x05limit\x18\x02 \x01(\x05\"\\\n\x15ListSchedulesResponse\x12\x35\n\tschedules\x18\x01 \x03(\x0b\x32\".corndogs_client.v1alpha1.Schedule\x12\x0c\n\x04more\x18\x02 \x01(\x08\"%\n\x15\x44\x65leteScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"N\n\x16\x44\x65leteScheduleResponse\x12\x34\n\x08schedule\x18\x01 \x01(\x0b\x32\".corndogs_client.v1alpha1.Schedule\"\"\n\x12RunScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"C\n\x13RunScheduleResponse\x12,\n\x04task\x18\x01 \x01(\x0b\x32\x1e.corndogs_client.v1alpha1.Task\"~\n\x0fScheduleOutcome\x12\x0c\n\x04time\x18\x01 \x01(\x03\x12\x11\n\tis_manual\x18\x02 \x01(\x08\x12\x11\n\ttask_uuid\x18\x03 \x01(\t\x12\x0e\n\x06status\x18\x04 \x01(\t\x12\x13\n\x0brun_time_us\x18\x05 \x01(\x03\x12\x12\n\nlast_error\x18\x06 \x01(\t*Q\n\x0bMissedTicks\x12\x15\n\x11MISSED_TICKS_LAST\x10\x00\x12\x14\n\x10MISSED_TICKS_ALL\x10\x01\x12\x15\n\x11MISSED_TICKS_NONE\x10\x02\x32\xae\x05\n\x0fScheduleService\x12j\n\x0bPutSchedule\x12,.corndogs_client.v1alpha1.PutScheduleRequest\x1a-.corndogs_client.v1alpha1.PutScheduleResponse\x12j\n\x0bGetSchedule\x12,.corndogs_client.v1alpha1.GetScheduleRequest\x1a-.corndogs_client.v1alpha1.GetScheduleResponse\x12p\n\rListSchedules\x12..corndogs_client.v1alpha1.ListSchedulesRequest\x1a/.corndogs_client.v1alpha1.ListSchedulesResponse\x12s\n\x0e\x44\x65leteSchedule\x12/.corndogs_client.v1alpha1.DeleteScheduleRequest\x1a\x30.corndogs_client.v1alpha1.DeleteScheduleResponse\x12j\n\x0bRunSchedule\x12,.corndogs_client.v1alpha1.RunScheduleRequest\x1a-.corndogs_client.v1alpha1.RunScheduleResponse\x12p\n\rCheckSchedule\x12..corndogs_client.v1alpha1.CheckScheduleRequest\x1a/.corndogs_client.v1alpha1.CheckScheduleResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n&corndogs_client/_proto/schedules.proto\x12\x18\x63orndogs_client.v1alpha1\x1a%corndogs_client/_proto/corndogs.proto\"\xee\x01\n\x12PutScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04\x63ron\x18\x02 \x01(\t\x12\x11\n\ttime_zone\x18\x03 \x01(\t\x12\x0e\n\x06paused\x18\x04 \x01(\x08\x12\x35\n\x06missed\x18\x05 \x01(\x0e\x32%.corndogs_client.v1alpha1.MissedTicks\x12\x39\n\x04task\x18\x06 \x01(\x0b\x32+.corndogs_client.v1alpha1.SubmitTaskRequest\x12\x12\n\nkeep_pause\x18\x07 \x01(\x08\x12\x13\n\x0b\x64\x65\x63lared_by\x18\x08 \x01(\t\"K\n\x13PutScheduleResponse\x12\x34\n\x08schedule\x18\x01 \x01(\x0b\x32\".corndogs_client.v1alpha1.Schedule\"\xda\x04\n\x08Schedule\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04\x63ron\x18\x02 \x01(\t\x12\x11\n\ttime_zone\x18\x03 \x01(\t\x12\x0e\n\x06paused\x18\x04 \x01(\x08\x12\x35\n\x06missed\x18\x05 \x01(\x0e\x32%.corndogs_client.v1alpha1.MissedTicks\x12\x39\n\x04task\x18\x06 \x01(\x0b\x32+.corndogs_client.v1alpha1.SubmitTaskRequest\x12\x11\n\tnext_tick\x18\x07 \x01(\x03\x12\x11\n\tlast_tick\x18\x08 \x01(\x03\x12\x16\n\x0elast_task_uuid\x18\t \x01(\t\x12\x11\n\tsubmitted\x18\n \x01(\x03\x12\x0f\n\x07skipped\x18\x0b \x01(\x03\x12\x12\n\nnext_ticks\x18\x0c \x03(\x03\x12\x14\n\x0clast_skipped\x18\r \x01(\x03\x12\x13\n\x0bskip_reason\x18\x0e \x01(\t\x12\x39\n\x06recent\x18\x0f \x03(\x0b\x32).corndogs_client.v1alpha1.ScheduleOutcome\x12\x14\n\x0clast_success\x18\x10 \x01(\x03\x12\x1c\n\x14\x63onsecutive_failures\x18\x11 \x01(\x03\x12\x17\n\x0f\x66\x61iled_attempts\x18\x12 \x01(\x03\x12\x13\n\x0b\x64\x65\x63lared_by\x18\x13 \x01(\t\x12\x0e\n\x06\x61uthor\x18\x14 \x01(\t\x12\x18\n\x10is_author_denied\x18\x15 \x01(\x08\x12\x19\n\x11is_paused_by_file\x18\x16 \x01(\x08\x12\x1a\n\x12is_taken_from_file\x18\x17 \x01(\x08\"V\n\x14\x43heckScheduleRequest\x12>\n\x08schedule\x18\x01 \x01(\x0b\x32,.corndogs_client.v1alpha1.PutScheduleRequest\"M\n\x15\x43heckScheduleResponse\x12\x34\n\x08schedule\x18\x01 \x01(\x0b\x32\".corndogs_client.v1alpha1.Schedule\"1\n\x12GetScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05ticks\x18\x02 \x01(\x05\"K\n\x13GetScheduleResponse\x12\x34\n\x08schedule\x18\x01 \x01(\x0b\x32\".corndogs_client.v1alpha1.Schedule\"4\n\x14ListSchedulesRequest\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\t\x12\r\n\x05limit\x18\x02 \x01(\x05\"\\\n\x15ListSchedulesResponse\x12\x35\n\tschedules\x18\x01 \x03(\x0b\x32\".corndogs_client.v1alpha1.Schedule\x12\x0c\n\x04more\x18\x02 \x01(\x08\"%\n\x15\x44\x65leteScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"N\n\x16\x44\x65leteScheduleResponse\x12\x34\n\x08schedule\x18\x01 \x01(\x0b\x32\".corndogs_client.v1alpha1.Schedule\"\"\n\x12RunScheduleRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"C\n\x13RunScheduleResponse\x12,\n\x04task\x18\x01 \x01(\x0b\x32\x1e.corndogs_client.v1alpha1.Task\"~\n\x0fScheduleOutcome\x12\x0c\n\x04time\x18\x01 \x01(\x03\x12\x11\n\tis_manual\x18\x02 \x01(\x08\x12\x11\n\ttask_uuid\x18\x03 \x01(\t\x12\x0e\n\x06status\x18\x04 \x01(\t\x12\x13\n\x0brun_time_us\x18\x05 \x01(\x03\x12\x12\n\nlast_error\x18\x06 \x01(\t*Q\n\x0bMissedTicks\x12\x15\n\x11MISSED_TICKS_LAST\x10\x00\x12\x14\n\x10MISSED_TICKS_ALL\x10\x01\x12\x15\n\x11MISSED_TICKS_NONE\x10\x02\x32\xae\x05\n\x0fScheduleService\x12j\n\x0bPutSchedule\x12,.corndogs_client.v1alpha1.PutScheduleRequest\x1a-.corndogs_client.v1alpha1.PutScheduleResponse\x12j\n\x0bGetSchedule\x12,.corndogs_client.v1alpha1.GetScheduleRequest\x1a-.corndogs_client.v1alpha1.GetScheduleResponse\x12p\n\rListSchedules\x12..corndogs_client.v1alpha1.ListSchedulesRequest\x1a/.corndogs_client.v1alpha1.ListSchedulesResponse\x12s\n\x0e\x44\x65leteSchedule\x12/.corndogs_client.v1alpha1.DeleteScheduleRequest\x1a\x30.corndogs_client.v1alpha1.DeleteScheduleResponse\x12j\n\x0bRunSchedule\x12,.corndogs_client.v1alpha1.RunScheduleRequest\x1a-.corndogs_client.v1alpha1.RunScheduleResponse\x12p\n\rCheckSchedule\x12..corndogs_client.v1alpha1.CheckScheduleRequest\x1a/.corndogs_client.v1alpha1.CheckScheduleResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'corndogs_client._proto.schedules_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_MISSEDTICKS']._serialized_start=1797
-  _globals['_MISSEDTICKS']._serialized_end=1878
+  _globals['_MISSEDTICKS']._serialized_start=1825
+  _globals['_MISSEDTICKS']._serialized_end=1906
   _globals['_PUTSCHEDULEREQUEST']._serialized_start=108
   _globals['_PUTSCHEDULEREQUEST']._serialized_end=346
   _globals['_PUTSCHEDULERESPONSE']._serialized_start=348
   _globals['_PUTSCHEDULERESPONSE']._serialized_end=423
   _globals['_SCHEDULE']._serialized_start=426
-  _globals['_SCHEDULE']._serialized_end=1000
-  _globals['_CHECKSCHEDULEREQUEST']._serialized_start=1002
-  _globals['_CHECKSCHEDULEREQUEST']._serialized_end=1088
-  _globals['_CHECKSCHEDULERESPONSE']._serialized_start=1090
-  _globals['_CHECKSCHEDULERESPONSE']._serialized_end=1167
-  _globals['_GETSCHEDULEREQUEST']._serialized_start=1169
-  _globals['_GETSCHEDULEREQUEST']._serialized_end=1218
-  _globals['_GETSCHEDULERESPONSE']._serialized_start=1220
-  _globals['_GETSCHEDULERESPONSE']._serialized_end=1295
-  _globals['_LISTSCHEDULESREQUEST']._serialized_start=1297
-  _globals['_LISTSCHEDULESREQUEST']._serialized_end=1349
-  _globals['_LISTSCHEDULESRESPONSE']._serialized_start=1351
-  _globals['_LISTSCHEDULESRESPONSE']._serialized_end=1443
-  _globals['_DELETESCHEDULEREQUEST']._serialized_start=1445
-  _globals['_DELETESCHEDULEREQUEST']._serialized_end=1482
-  _globals['_DELETESCHEDULERESPONSE']._serialized_start=1484
-  _globals['_DELETESCHEDULERESPONSE']._serialized_end=1562
-  _globals['_RUNSCHEDULEREQUEST']._serialized_start=1564
-  _globals['_RUNSCHEDULEREQUEST']._serialized_end=1598
-  _globals['_RUNSCHEDULERESPONSE']._serialized_start=1600
-  _globals['_RUNSCHEDULERESPONSE']._serialized_end=1667
-  _globals['_SCHEDULEOUTCOME']._serialized_start=1669
-  _globals['_SCHEDULEOUTCOME']._serialized_end=1795
-  _globals['_SCHEDULESERVICE']._serialized_start=1881
-  _globals['_SCHEDULESERVICE']._serialized_end=2567
+  _globals['_SCHEDULE']._serialized_end=1028
+  _globals['_CHECKSCHEDULEREQUEST']._serialized_start=1030
+  _globals['_CHECKSCHEDULEREQUEST']._serialized_end=1116
+  _globals['_CHECKSCHEDULERESPONSE']._serialized_start=1118
+  _globals['_CHECKSCHEDULERESPONSE']._serialized_end=1195
+  _globals['_GETSCHEDULEREQUEST']._serialized_start=1197
+  _globals['_GETSCHEDULEREQUEST']._serialized_end=1246
+  _globals['_GETSCHEDULERESPONSE']._serialized_start=1248
+  _globals['_GETSCHEDULERESPONSE']._serialized_end=1323
+  _globals['_LISTSCHEDULESREQUEST']._serialized_start=1325
+  _globals['_LISTSCHEDULESREQUEST']._serialized_end=1377
+  _globals['_LISTSCHEDULESRESPONSE']._serialized_start=1379
+  _globals['_LISTSCHEDULESRESPONSE']._serialized_end=1471
+  _globals['_DELETESCHEDULEREQUEST']._serialized_start=1473
+  _globals['_DELETESCHEDULEREQUEST']._serialized_end=1510
+  _globals['_DELETESCHEDULERESPONSE']._serialized_start=1512
+  _globals['_DELETESCHEDULERESPONSE']._serialized_end=1590
+  _globals['_RUNSCHEDULEREQUEST']._serialized_start=1592
+  _globals['_RUNSCHEDULEREQUEST']._serialized_end=1626
+  _globals['_RUNSCHEDULERESPONSE']._serialized_start=1628
+  _globals['_RUNSCHEDULERESPONSE']._serialized_end=1695
+  _globals['_SCHEDULEOUTCOME']._serialized_start=1697
+  _globals['_SCHEDULEOUTCOME']._serialized_end=1823
+  _globals['_SCHEDULESERVICE']._serialized_start=1909
+  _globals['_SCHEDULESERVICE']._serialized_end=2595
 # @@protoc_insertion_point(module_scope)

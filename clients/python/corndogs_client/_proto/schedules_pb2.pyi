@@ -43,7 +43,7 @@ class PutScheduleResponse(_message.Message):
     def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ...) -> None: ...
 
 class Schedule(_message.Message):
-    __slots__ = ("name", "cron", "time_zone", "paused", "missed", "task", "next_tick", "last_tick", "last_task_uuid", "submitted", "skipped", "next_ticks", "last_skipped", "skip_reason", "recent", "last_success", "consecutive_failures", "failed_attempts", "declared_by", "author", "is_author_denied", "is_paused_by_file")
+    __slots__ = ("name", "cron", "time_zone", "paused", "missed", "task", "next_tick", "last_tick", "last_task_uuid", "submitted", "skipped", "next_ticks", "last_skipped", "skip_reason", "recent", "last_success", "consecutive_failures", "failed_attempts", "declared_by", "author", "is_author_denied", "is_paused_by_file", "is_taken_from_file")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CRON_FIELD_NUMBER: _ClassVar[int]
     TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
@@ -66,6 +66,7 @@ class Schedule(_message.Message):
     AUTHOR_FIELD_NUMBER: _ClassVar[int]
     IS_AUTHOR_DENIED_FIELD_NUMBER: _ClassVar[int]
     IS_PAUSED_BY_FILE_FIELD_NUMBER: _ClassVar[int]
+    IS_TAKEN_FROM_FILE_FIELD_NUMBER: _ClassVar[int]
     name: str
     cron: str
     time_zone: str
@@ -88,7 +89,8 @@ class Schedule(_message.Message):
     author: str
     is_author_denied: bool
     is_paused_by_file: bool
-    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., missed: _Optional[_Union[MissedTicks, str]] = ..., task: _Optional[_Union[_corndogs_pb2.SubmitTaskRequest, _Mapping]] = ..., next_tick: _Optional[int] = ..., last_tick: _Optional[int] = ..., last_task_uuid: _Optional[str] = ..., submitted: _Optional[int] = ..., skipped: _Optional[int] = ..., next_ticks: _Optional[_Iterable[int]] = ..., last_skipped: _Optional[int] = ..., skip_reason: _Optional[str] = ..., recent: _Optional[_Iterable[_Union[ScheduleOutcome, _Mapping]]] = ..., last_success: _Optional[int] = ..., consecutive_failures: _Optional[int] = ..., failed_attempts: _Optional[int] = ..., declared_by: _Optional[str] = ..., author: _Optional[str] = ..., is_author_denied: bool = ..., is_paused_by_file: bool = ...) -> None: ...
+    is_taken_from_file: bool
+    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., paused: bool = ..., missed: _Optional[_Union[MissedTicks, str]] = ..., task: _Optional[_Union[_corndogs_pb2.SubmitTaskRequest, _Mapping]] = ..., next_tick: _Optional[int] = ..., last_tick: _Optional[int] = ..., last_task_uuid: _Optional[str] = ..., submitted: _Optional[int] = ..., skipped: _Optional[int] = ..., next_ticks: _Optional[_Iterable[int]] = ..., last_skipped: _Optional[int] = ..., skip_reason: _Optional[str] = ..., recent: _Optional[_Iterable[_Union[ScheduleOutcome, _Mapping]]] = ..., last_success: _Optional[int] = ..., consecutive_failures: _Optional[int] = ..., failed_attempts: _Optional[int] = ..., declared_by: _Optional[str] = ..., author: _Optional[str] = ..., is_author_denied: bool = ..., is_paused_by_file: bool = ..., is_taken_from_file: bool = ...) -> None: ...
 
 class CheckScheduleRequest(_message.Message):
     __slots__ = ("schedule",)

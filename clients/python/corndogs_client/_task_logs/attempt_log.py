@@ -18,6 +18,9 @@ _END_BYTES = 1000
 # A progress bar below another one moves the cursor up after each update, and down again before the next.
 _CURSOR_UP = "\x1b[A"
 _UP_AND_DOWN = re.compile("(?:\x1b\\[A)+\n+")
+# After this many samples of progress bars, each interval is longer by this factor, so that a day needs fewer than a hundred.
+_FREQUENT_SAMPLES = 10
+_SAMPLE_GROWTH = 1.15
 _SURROGATE = re.compile("[\ud800-\udfff]")
 
 Source = str | tuple[int, int]
@@ -59,6 +62,7 @@ class AttemptLog:
     """Whether the server has rejected the last call that contained it."""
     closed_at = math.inf
     sent_at = stored_at = 0.0
+    _bar_samples = 0
 
     def __init__(self, uuid: str, attempt: int) -> None:
         self.uuid, self.attempt = uuid, attempt
@@ -97,7 +101,9 @@ class AttemptLog:
         for source, (began, line) in list(self.open_lines.items()):
             is_bar = line.startswith("\r")
             # The sender calls this once per `min_age_s`, and a bar's next update arrives just afterwards.
-            if (with_bars and now() - began >= min_age_s / 2) if is_bar else now() - began >= min_age_s:
+            bar_age_s = min_age_s and min_age_s / 2 * _SAMPLE_GROWTH ** max(0, self._bar_samples - _FREQUENT_SAMPLES)
+            if (with_bars and now() - began >= bar_age_s) if is_bar else now() - began >= min_age_s:
+                self._bar_samples += is_bar and min_age_s > 0
                 del self.open_lines[source]
                 self._ended_early.add(source)
                 self._append_printed(line, 0 if is_bar else int((now() - began) * 1000))

@@ -79,6 +79,17 @@ def test_progress_bar_keeps_an_update_per_second_and_its_last(log: AttemptLog, m
     assert text(log) == "@10%\n@WARNING slow\n@20%\n@25%\n@done\n"
 
 
+def test_hours_of_progress_displace_no_warning(log: AttemptLog, monkeypatch: pytest.MonkeyPatch) -> None:
+    for second in range(4 * 3600):
+        monkeypatch.setattr(attempt_log, "now", lambda: second)
+        log.write(STDERR, f"\r{second:100}")
+        if second == 600:
+            log.write("WARNING", "slow")
+        log.end_lines(1)
+    log.end_lines()
+    assert "WARNING slow" in text(log) and text(log).endswith(" 14399\n") and 50 < text(log).count("\n") < 100
+
+
 def test_nested_progress_bar_is_condensed(log: AttemptLog) -> None:
     log.write(STDERR, "\router")
     for piece in ["\n", "\rinner", "\x1b[A"] * 50:

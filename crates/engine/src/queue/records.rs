@@ -79,6 +79,11 @@ pub(crate) fn decode(row: &ExpiringRow) -> Result<StoredRecord, StoreError> {
         .map_err(|error| StoreError::corrupt("records", error.to_string()))
 }
 
+/// When a record expires, steady time.
+pub(crate) fn expires_ns(row: &ExpiringRow) -> i64 {
+    row.expires_ns.saturating_sub(EXPIRY_OFFSET_NS)
+}
+
 /// The position in the expiry index before the records that expire at this steady time.
 fn expiry_position(steady_ns: i64) -> Expiry {
     Expiry {

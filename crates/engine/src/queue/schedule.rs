@@ -60,7 +60,7 @@ pub(super) fn put(view: &impl View, now: Now, put: PutSchedule) -> Result<Step, 
     let before = find(view, &put.name)?;
     match view.has(version::SCHEDULE_SOURCES) {
         true => schedule_source::resolve(before.as_ref(), &mut schedule, put.keeps_pause),
-        false => (schedule.declared_by, schedule.is_paused_by_file) = (String::new(), false),
+        false => schedule.declared_by.clear(),
     }
     match before {
         Some(before) => {

@@ -19,26 +19,36 @@ pub fn has_same_definition(one: &Schedule, other: &Schedule) -> bool {
 
 /// Replaces the source that a request names with the one to store. `keeps_pause` is that of the request.
 pub(super) fn resolve(before: Option<&Schedule>, new: &mut Schedule, keeps_pause: bool) {
-    let was_paused = before.is_some_and(|before| before.is_paused);
-    let was_paused_by_file = before.is_some_and(|before| before.is_paused_by_file);
+    let is_file = new.declared_by == FILE;
+    let Some(before) = before else {
+        new.is_paused_by_file = is_file && new.is_paused;
+        match &*new.declared_by {
+            "" => new.declared_by = APPLICATION.to_owned(),
+            UNCHANGED => new.declared_by = COMMAND.to_owned(),
+            _ => {}
+        }
+        return;
+    };
     // Any other write makes the pause an operator's, which a file never ends.
-    new.is_paused_by_file = new.declared_by == FILE
-        && match was_paused {
-            true => was_paused_by_file && (new.is_paused || keeps_pause),
+    new.is_paused_by_file = is_file
+        && match before.is_paused {
+            true => before.is_paused_by_file && (new.is_paused || keeps_pause),
             false => new.is_paused,
         };
-    let unchanged = before.filter(|before| has_same_definition(before, new));
+    let is_same = has_same_definition(before, new);
     // Earlier clients pause and resume a schedule by writing it back without a source.
     let is_edit = new.declared_by == UNCHANGED
-        || new.declared_by.is_empty()
-            && unchanged.is_some_and(|before| before.is_paused != new.is_paused);
-    match before.filter(|_| is_edit) {
-        Some(before) => new.declared_by.clone_from(&before.declared_by),
-        None if is_edit => new.declared_by = COMMAND.to_owned(),
-        None if new.declared_by.is_empty() => new.declared_by = APPLICATION.to_owned(),
-        None => {}
-    }
-    if let Some(before) = unchanged.filter(|_| is_edit) {
+        || new.declared_by.is_empty() && is_same && before.is_paused != new.is_paused;
+    if is_edit && is_same {
         new.author.clone_from(&before.author);
     }
+    // An operator's correction must not expose an application's schedule to pruning.
+    if is_edit || new.declared_by == COMMAND && before.declared_by == APPLICATION {
+        new.declared_by.clone_from(&before.declared_by);
+    } else if new.declared_by.is_empty() {
+        new.declared_by = APPLICATION.to_owned();
+    }
+    let leaves_file =
+        before.declared_by == FILE && (new.declared_by != FILE || before.author != new.author);
+    new.is_taken_from_file = !is_file && (before.is_taken_from_file || leaves_file);
 }

@@ -8,10 +8,12 @@ use bytes::Bytes;
 use prost::Message;
 use uuid::Uuid;
 
+use crate::now::Now;
 use crate::proto::durable::{LogPage, RecordWrite};
 use crate::queue::base::lookup;
 use crate::queue::records;
 use crate::store::history_size::LOG_NAMESPACE_MARK;
+use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{ExpiringKey, Task};
 use crate::store::{StoreError, View};
 use crate::version;
@@ -73,7 +75,7 @@ fn decode(value: Bytes) -> Result<LogPage, StoreError> {
 }
 
 /// Divides a text into the pages that are kept of it.
-fn split(whole: &LogPage, uuid: &Bytes) -> Vec<LogPage> {
+fn split(whole: &LogPage, stamp: &LogPage) -> Vec<LogPage> {
     let (mut pages, mut start) = (Vec::new(), 0);
     while pages.is_empty() || start < whole.text.len() {
         let end = whole.text.floor_char_boundary(start + PAGE_BYTES);
@@ -81,7 +83,7 @@ fn split(whole: &LogPage, uuid: &Bytes) -> Vec<LogPage> {
             number: whole.number + pages.len() as u64,
             offset: whole.offset + start as u64,
             text: whole.text[start..end].to_owned(),
-            uuid: uuid.clone(),
+            ..stamp.clone()
         });
         start = end;
     }
@@ -102,11 +104,11 @@ pub fn writes(
 ) -> Result<Vec<RecordWrite>, StoreError> {
     let (namespace, mut writes) = (namespace(&task.queue), Vec::new());
     let position = |page: &LogPage| (page.number, end_of(page));
-    let uuid = match view.has(version::LOG_OWNERS) {
-        true => Bytes::copy_from_slice(task.uuid.as_bytes()),
-        false => Bytes::new(),
-    };
-    for page in split(text, &uuid) {
+    let mut stamp = LogPage::default();
+    if view.has(version::LOG_OWNERS) {
+        (stamp.uuid, stamp.ttl_s) = (Bytes::copy_from_slice(task.uuid.as_bytes()), ttl_s);
+    }
+    for page in split(text, &stamp) {
         let key = key(task, attempt, slot_of(&page));
         if load(view, &namespace, &key)?
             .as_ref()
@@ -138,21 +140,42 @@ pub fn append_lines(text: &mut String, lines: &str) {
     }
 }
 
-/// If `text` claims to be the start of a log that begins differently, returns the log's last page with that text appended.
+/// The first page of an attempt's log, which may only mark its deletion.
+///
+/// # Errors
+/// If the view can't be read.
+pub fn first_page(
+    view: &dyn View,
+    task: &Task,
+    attempt: i64,
+) -> Result<Option<LogPage>, StoreError> {
+    load(view, &namespace(&task.queue), &key(task, attempt, 0))
+}
+
+/// If `text` claims to be a whole log, but the stored one differs from it, returns the last page with that text appended.
 ///
 /// # Errors
 /// If the view can't be read.
 pub fn append_conflicting(
     view: &dyn View,
     (task, attempt): (&Task, i64),
+    first: &LogPage,
     text: &str,
 ) -> Result<Option<LogPage>, StoreError> {
-    let namespace = namespace(&task.queue);
-    let first = load(view, &namespace, &key(task, attempt, 0))?;
-    if first.is_none_or(|first| is_continuation(&first.text, text)) {
+    if text.len() <= PAGE_BYTES && is_continuation(&first.text, text) {
         return Ok(None);
     }
     let mut pages = TaskLogs::find(view, task)?.pages(attempt)?;
+    let is_in_text = |page: &LogPage| {
+        let start = usize::try_from(page.offset).unwrap_or(usize::MAX);
+        let rest = text.as_bytes().get(start..).unwrap_or_default();
+        rest.iter()
+            .zip(page.text.bytes())
+            .all(|(one, other)| *one == other)
+    };
+    if pages.iter().all(is_in_text) {
+        return Ok(None);
+    }
     // The text of a retried write may span several pages.
     let stored: String = pages.iter().map(|page| &*page.text).collect();
     let mut last = pages.pop().unwrap_or_default();
@@ -167,7 +190,9 @@ pub struct StoredPage {
     /// Its key in the namespace.
     pub key: String,
     /// When it was last written, nanoseconds since 1970.
-    pub written_ns: i64,
+    written_ns: i64,
+    /// When it expires, steady time.
+    expires_ns: i64,
     value: Bytes,
 }
 
@@ -177,14 +202,53 @@ impl StoredPage {
         self.key.rsplit_once('/').map_or("", |(attempt, _)| attempt)
     }
 
-    /// Whether its task is known to have been purged.
+    /// The write that deletes it for an operator; `None` if it only marks a deletion. The first page becomes that mark.
+    ///
+    /// # Errors
+    /// If the page is corrupt.
+    pub fn to_deletion(
+        &self,
+        view: &dyn View,
+        ttl_s: u32,
+    ) -> Result<Option<RecordWrite>, StoreError> {
+        let page = decode(self.value.clone())?;
+        let mut write = RecordWrite {
+            key: self.key.clone(),
+            ..RecordWrite::default()
+        };
+        if page.number == 0 && view.has(version::LOG_OWNERS) {
+            let mark = LogPage {
+                uuid: page.uuid,
+                is_deleted: true,
+                ttl_s,
+                ..LogPage::default()
+            };
+            (write.value, write.ttl_s) = (mark.encode_to_vec().into(), ttl_s);
+        }
+        Ok((!page.is_deleted).then_some(write))
+    }
+
+    /// Whether it is older than the retention, or its task is known to have been purged.
     ///
     /// # Errors
     /// If the view can't be read.
-    pub fn is_orphan(&self, view: &dyn View) -> Result<bool, StoreError> {
-        let Ok(uuid) = Uuid::from_slice(&decode(self.value.clone())?.uuid) else {
-            return Ok(false);
+    pub fn is_obsolete(
+        &self,
+        view: &dyn View,
+        now: Now,
+        retention_s: u32,
+    ) -> Result<bool, StoreError> {
+        let page = decode(self.value.clone())?;
+        let [retention_ns, ttl_ns] = [retention_s, page.ttl_s].map(|s| i64::from(s) * NS_PER_S);
+        let left_ns = self.expires_ns.saturating_sub(now.steady_ns);
+        let Ok(uuid) = Uuid::from_slice(&page.uuid) else {
+            // An earlier page has only a timestamp, which a jump of the clock must not turn into a deletion.
+            return Ok(left_ns > retention_ns
+                && now.wall_ns.saturating_sub(self.written_ns) > retention_ns);
         };
+        if ttl_ns.saturating_sub(left_ns) > retention_ns {
+            return Ok(true);
+        }
         let task = lookup::find_by_uuid(view, uuid)?;
         Ok(task.is_none_or(|task| !self.key.starts_with(&key_prefix(&task))))
     }
@@ -211,6 +275,7 @@ pub fn scan(
         pages.push(StoredPage {
             key: key.to_owned(),
             written_ns: record.revision,
+            expires_ns: records::expires_ns(&row),
             value: record.value,
         });
         after = name;
@@ -302,7 +367,12 @@ fn attempts_in(view: &dyn View, task: &Task, namespace: &str) -> Result<Vec<i64>
         && found_in == namespace
     {
         let attempt = !inverted.cast_signed();
-        attempts.push(attempt);
+        let first = load(view, namespace, &key(task, attempt, 0))?;
+        attempts.extend(
+            first
+                .is_none_or(|first| !first.is_deleted)
+                .then_some(attempt),
+        );
         after = key(task, attempt, NEWEST_PAGES as u64);
     }
     Ok(attempts)

@@ -44,7 +44,12 @@ pub fn format_schedule_list(response: &ListSchedulesResponse) -> String {
             escape_control(&schedule.cron),
             format_time_zone(schedule),
             queue.unwrap_or_default(),
-            at(schedule.next_tick, none),
+            at(schedule.next_tick, none)
+                + if schedule.is_author_denied {
+                    " (skipped: author denied)"
+                } else {
+                    ""
+                },
             at(schedule.last_tick, "none") + manual_suffix(schedule),
             newest
                 .map(|task| escape_control(&task.status))

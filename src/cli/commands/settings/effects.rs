@@ -130,18 +130,26 @@ impl Cluster<'_> {
         Ok(effects)
     }
 
+    /// What a schedule loses besides its keys: its author, its application or its pause.
     fn takeover(&self, name: &str) -> Option<String> {
         let old = self.current.schedules.get(name)?;
-        self.wanted.schedules.get(name)?;
-        if old.is_author_denied {
-            let author = escape_name(&old.author);
-            return Some(format!(
-                "would take the schedule over from {author}, who may no longer submit its tasks"
-            ));
+        if !self.wanted.schedules.contains_key(name) {
+            let warning = "would end its pause, which a schedule with another name doesn't inherit";
+            return old.paused.then(|| warning.to_owned());
         }
-        (old.declared_by == APPLICATION).then(|| {
-            "would take the schedule over from an application, which may change it back".to_owned()
-        })
+        let author = escape_name(&old.author);
+        let from = match old.declared_by.as_str() {
+            _ if old.is_author_denied => format!("{author}, who may no longer submit its tasks"),
+            APPLICATION => "an application, which may change it back".to_owned(),
+            _ if old.is_taken_from_file && author.is_empty() => {
+                "an operator, who has replaced it".to_owned()
+            }
+            _ if old.is_taken_from_file => {
+                format!("{author}, who has changed it since the last apply")
+            }
+            _ => return None,
+        };
+        Some(format!("would take the schedule over from {from}"))
     }
 
     async fn running_tasks(
@@ -281,11 +289,9 @@ fn lifted_restrictions(old: &GetQueueResponse, change: &Change) -> Vec<String> {
         ("order-by", Some(_), _) => {
             Some(format!("would no longer keep the current order of {tasks}"))
         }
-        (
-            "max-in-flight" | "max-in-flight-per-group" | "rate-limit" | "max-claims-per-s",
-            Some(_),
-            None,
-        ) => Some(format!("would no longer restrict {tasks} by {key}")),
+        ("max-in-flight" | "max-in-flight-per-group" | "max-claims-per-s", Some(_), None) => {
+            Some(format!("would no longer restrict {tasks} by {key}"))
+        }
         _ => None,
     };
     change.keys.iter().filter_map(effect).collect()

@@ -263,17 +263,20 @@ impl SettingsFile {
 
 /// Counts the tables and lists without building them. Neighboring keys such as `for.a` and `for.b` share one.
 fn estimate_tables(text: &str) -> usize {
-    let (mut tables, mut word, mut last_prefix, mut is_value) = (0, "", "", false);
+    let (mut tables, mut word, mut last_prefix) = (0, "", "");
+    // `None` in a value, whose dots are those of numbers.
+    let mut dots = Some(0);
     for token in toml_parser::Source::new(text).lex() {
-        match token.kind() {
-            TokenKind::LeftSquareBracket => tables += 1,
-            TokenKind::LeftCurlyBracket => (tables, is_value) = (tables + 1, false),
-            TokenKind::Equals => is_value = true,
-            TokenKind::Newline | TokenKind::Comma => is_value = false,
-            TokenKind::Dot if !is_value && word != last_prefix => {
-                (tables, last_prefix) = (tables + 1, word)
+        match (token.kind(), dots) {
+            (TokenKind::LeftSquareBracket, _) => tables += 1,
+            (TokenKind::LeftCurlyBracket, _) => (tables, dots) = (tables + 1, Some(0)),
+            (TokenKind::Equals, _) => dots = None,
+            (TokenKind::Newline | TokenKind::Comma, _) => dots = Some(0),
+            (TokenKind::Dot, Some(count)) => {
+                tables += usize::from(count > 0 || word != last_prefix);
+                (last_prefix, dots) = (word, Some(count + 1));
             }
-            TokenKind::Dot | TokenKind::Whitespace => {}
+            (TokenKind::Dot | TokenKind::Whitespace, _) => {}
             _ => word = &text[token.span().start()..token.span().end()],
         }
     }

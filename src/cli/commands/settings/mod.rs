@@ -7,6 +7,7 @@ pub mod file;
 mod flag_table;
 mod keys;
 mod objects;
+mod patience;
 mod permissions;
 mod plan;
 mod replica;
@@ -24,19 +25,13 @@ use corndogs_console::notice::print_note;
 
 use self::file::{MAX_FILE_BYTES, SettingsFile};
 use self::objects::Settings;
+use self::patience::Patience;
 use self::permissions::Permissions;
 use self::plan::{Action, Plan, Reach};
 use crate::cli::connection::client::{ClientFlags, MutationFlags};
 use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
-use crate::clock;
 use crate::config::value::parse_duration;
-
-/// The Helm chart uses this instead of `--wait`, which an image of 0.6.0 would reject.
-const WAIT_VARIABLE: &str = "CORNDOGS_SETTINGS_WAIT";
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Every rejection that an upgrade of the nodes will end has these words.
-const TOO_EARLY_PHRASE: &str = "cluster version";
 
 verbs! {
     /// Export, compare and apply a file of queues, limits and schedules
@@ -165,8 +160,11 @@ pub struct ApplySettings {
 }
 
 impl ApplySettings {
-    async fn run(mut self) -> Result<CommandOutput, CommandError> {
-        let plan = self.await_plan().await?;
+    async fn run(self) -> Result<CommandOutput, CommandError> {
+        let (file, mut patience) = (self.file.read()?, Patience::new(self.wait)?);
+        let client = &mut MutationFlags::from(self.client);
+        let reach = &self.file.reach;
+        let plan = await_plan(&mut client.client, &file, reach, &mut patience).await?;
         let asks = self.confirmation.should_ask();
         let removes = plan.count(Action::Remove) > 0;
         let deletes_tasks = plan.changes.iter().any(|change| change.deletes_tasks);
@@ -178,45 +176,33 @@ impl ApplySettings {
                 report::format_diff(&plan)
             )));
         }
-        let client = MutationFlags::from(self.client);
-        writes::send_all(&client, &plan.writes, plan.cluster_version).await?;
+        let mut sent = writes::send_all(client, &plan.writes, plan.cluster_version).await;
+        while let Err(error) = sent {
+            patience.endure(error).await?;
+            let rest = await_plan(&mut client.client, &file, reach, &mut patience).await?;
+            sent = writes::send_all(client, &rest.writes, rest.cluster_version).await;
+        }
         client.render(&plan, report::format_applied)
     }
+}
 
-    async fn await_plan(&mut self) -> Result<Plan, CommandError> {
-        let (file, mut reported) = (self.file.read()?, String::new());
-        let deadline = clock::monotonic().saturating_add(self.wait()?);
-        loop {
-            let why = match self.plan(&file).await {
-                Err(CommandError::Failed(why)) if clock::monotonic() < deadline => why,
-                Err(CommandError::Usage(why))
-                    if clock::monotonic() < deadline && why.contains(TOO_EARLY_PHRASE) =>
-                {
-                    why
-                }
-                result => return result,
-            };
-            if why != reported {
-                print_note(&format!("retrying: {why}"));
-                reported = why;
-            }
-            tokio::time::sleep(RETRY_INTERVAL).await;
+async fn await_plan(
+    client: &mut ClientFlags,
+    file: &SettingsFile,
+    reach: &Reach,
+    patience: &mut Patience,
+) -> Result<Plan, CommandError> {
+    loop {
+        let plan = async {
+            let permissions = connect(client).await?;
+            let mut plan = Plan::new(client, &permissions, file, reach).await?;
+            plan.authorize(&permissions)?;
+            effects::add(client, &mut plan).await?;
+            Ok(plan)
+        };
+        match plan.await {
+            Ok(plan) => return Ok(plan),
+            Err(error) => patience.endure(error).await?,
         }
-    }
-
-    fn wait(&self) -> Result<Duration, CommandError> {
-        match (self.wait, std::env::var(WAIT_VARIABLE)) {
-            (None, Ok(text)) if !text.is_empty() => parse_duration(&text)
-                .map_err(|why| CommandError::Usage(format!("{WAIT_VARIABLE}: {why}"))),
-            (wait, _) => Ok(wait.unwrap_or_default()),
-        }
-    }
-
-    async fn plan(&mut self, file: &SettingsFile) -> Result<Plan, CommandError> {
-        let permissions = connect(&mut self.client).await?;
-        let mut plan = Plan::new(&self.client, &permissions, file, &self.file.reach).await?;
-        plan.authorize(&permissions)?;
-        effects::add(&self.client, &mut plan).await?;
-        Ok(plan)
     }
 }

@@ -17,7 +17,7 @@ use super::objects::{
 };
 use super::permissions::{OPERATE, Permissions, READ, covers};
 use super::replica::{Replica, declared_settings};
-use super::retention::{KeptRetention, keep_omitted};
+use super::retention::{KeptRetention, keep_if_deleting};
 use super::writes::{Write, to_request};
 use crate::cli::commands::limit::fetch_limits;
 use crate::cli::connection::client::{ClientFlags, ClusterService};
@@ -54,7 +54,10 @@ pub struct Change {
     pub deletes_tasks: bool,
 }
 
-/// Which of the cluster's objects a file concerns, besides those that it names.
+/// The Helm chart uses this instead of the flag, which an image of 0.6.0 would reject.
+const KEEP_VARIABLE: &str = "CORNDOGS_SETTINGS_KEEP_RETENTIONS";
+
+/// What a file may change besides the keys that it states.
 #[derive(Debug, Args)]
 pub struct Reach {
     /// Also remove the limits, schedules and queue settings that the file does not name. Applications' own schedules, pauses of queues,
@@ -65,6 +68,10 @@ pub struct Reach {
     /// prefix followed by *.
     #[arg(long, value_name = "PATTERN", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
     only_queues: Vec<String>,
+    /// Keep a queue's retention if even the one that the file states would delete something now. This suits a rollback [default: on if
+    /// the environment variable CORNDOGS_SETTINGS_KEEP_RETENTIONS is true].
+    #[arg(long)]
+    keep_retentions: bool,
 }
 
 #[derive(Default, Serialize)]
@@ -111,7 +118,9 @@ impl Plan {
             .await?;
         let unnamed = plan.find_unnamed(caller, file, reach);
         let pruned = unnamed.iter().filter(|_| reach.prune);
-        plan.keep_retentions(client, file.ids().chain(pruned))
+        let keeps_stated = reach.keep_retentions
+            || std::env::var(KEEP_VARIABLE).is_ok_and(|value| value == "true");
+        plan.keep_retentions(client, file.ids().chain(pruned), keeps_stated)
             .await?;
         plan.compare(file, unnamed, reach.prune);
         plan.order_writes(file, cluster_version)?;
@@ -189,14 +198,21 @@ impl Plan {
             let may_be_hidden = id.kind == Kind::Limit && !exists && !caller.reads_everything();
             if !is_covered(&self.wanted) {
                 problems.push(file.problem(id, "concerns queues that --only-queues excludes"));
-            } else if exists && !is_covered(&self.current)
-                || may_be_hidden
-                    && fetch_limits(client, id.name.clone(), 0)
-                        .await?
-                        .is_name_taken
+            } else if exists && !is_covered(&self.current) {
+                let queues = match self.current.queues_of(id).join(", ").as_str() {
+                    "" => "all".to_owned(),
+                    names => escape_name(names),
+                };
+                let why = format!(
+                    "{TAKEN} ({queues}); use another name, or change its queues back with a command"
+                );
+                problems.push(file.problem(id, &why));
+            } else if may_be_hidden
+                && fetch_limits(client, id.name.clone(), 0)
+                    .await?
+                    .is_name_taken
             {
-                problems
-                    .push(file.problem(id, "already exists for other queues; use another name"));
+                problems.push(file.problem(id, &format!("{TAKEN}; use another name")));
             }
         }
         file.reject(problems)
@@ -224,10 +240,17 @@ impl Plan {
         &mut self,
         client: &ClientFlags,
         ids: impl Iterator<Item = &Id>,
+        keeps_stated: bool,
     ) -> Result<(), CommandError> {
         let keep = async |id: &Id| {
             let mut new = self.wanted.queue(&id.name);
-            let kept = keep_omitted(client, &self.current.queue(&id.name), &mut new).await?;
+            let kept = keep_if_deleting(
+                client,
+                &self.current.queue(&id.name),
+                &mut new,
+                keeps_stated,
+            )
+            .await?;
             Ok::<_, CommandError>((new, kept))
         };
         let queues = stream::iter(ids.filter(|id| id.kind == Kind::Queue)).map(keep);
@@ -239,10 +262,10 @@ impl Plan {
         Ok(())
     }
 
-    /// Whether the file says `paused = false` about a schedule that an earlier file has paused.
-    fn resumes(&self, file: &SettingsFile, id: &Id) -> bool {
+    /// Whether a schedule's pause is a file's, which ends unless this file has it too.
+    fn owns_pause(&self, id: &Id) -> bool {
         let old = self.current.schedules.get(&id.name);
-        file.has_key(id, "paused") && old.is_some_and(|old| old.is_paused_by_file)
+        id.kind == Kind::Schedule && old.is_some_and(|old| old.is_paused_by_file)
     }
 
     fn compare(&mut self, file: &SettingsFile, unnamed: Vec<Id>, prune: bool) {
@@ -263,7 +286,7 @@ impl Plan {
             };
             let changes_existence = old.is_some() != new.is_some();
             let mut keys = differences(old, new);
-            if action != Action::Remove && !self.resumes(file, &id) {
+            if action != Action::Remove && !self.owns_pause(&id) {
                 let count = keys.len();
                 keys.retain(|change| change.key != "paused" || change.new.is_some());
                 if keys.len() < count
@@ -279,7 +302,7 @@ impl Plan {
                 .filter(|_| id.kind == Kind::Schedule);
             if keys.is_empty()
                 && !changes_existence
-                && !schedule.is_some_and(|old| old.is_author_denied)
+                && !schedule.is_some_and(|old| old.is_author_denied || old.is_taken_from_file)
             {
                 continue;
             }
@@ -318,7 +341,7 @@ impl Plan {
         for Change { id, .. } in changes {
             let mut writes = Write::between(&self.current, &self.wanted, id);
             if let [Write::Schedule(put)] = &mut writes[..] {
-                put.keep_pause = !self.resumes(file, id);
+                put.keep_pause = !self.owns_pause(id);
             }
             pending.extend(writes.into_iter().map(|write| (id.clone(), write)));
         }
@@ -391,6 +414,7 @@ impl Plan {
     }
 }
 
+const TAKEN: &str = "already exists for other queues";
 /// The server uses the same words.
 const IMMUTABLE: &str = "cannot be changed for the existing limit";
 

@@ -62,19 +62,30 @@ fn format_plan(plan: &Plan, tense: &str, [create, update, remove]: [&str; 3]) ->
             _ = writeln!(text, "{heading}\n{}\n", lines.join("\n"));
         }
     }
-    for KeptRetention { queue, key, reason } in &plan.kept_retentions {
-        let (id, queue) = (Kind::Queue.id(queue), escape_name(&shell_quote(queue)));
-        _ = writeln!(
-            text,
-            "{id} keeps its {key}, because the default {reason}.\n\
-             To end that, state a {key} in the file, or run: corndogs queue set {queue} --{key} default\n"
-        );
-    }
+    text.extend(plan.kept_retentions.iter().map(format_kept));
     let [created, updated, removed] =
         [Action::Create, Action::Update, Action::Remove].map(|action| plan.count(action));
     match plan.changes.is_empty() {
         true => text + "No changes.\n",
         false => format!("{text}{created} {create}, {updated} {update}, {removed} {remove}.\n"),
+    }
+}
+
+fn format_kept(
+    KeptRetention {
+        queue,
+        key,
+        is_stated,
+        reason,
+    }: &KeptRetention,
+) -> String {
+    let (id, queue) = (Kind::Queue.id(queue), escape_name(&shell_quote(queue)));
+    match is_stated {
+        true => format!("{id} keeps its {key}, because the file's {reason}.\n\n"),
+        false => format!(
+            "{id} keeps its {key}, because the default {reason}.\n\
+             To end that, state a {key} in the file, or run: corndogs queue set {queue} --{key} default\n\n"
+        ),
     }
 }
 

@@ -10,31 +10,35 @@ use crate::cli::flags::filter::DEAD;
 use crate::clock;
 use crate::proto::v1alpha1::{DefaultRetention, GetQueueResponse, QueueSettings, TaskFilter};
 
-/// A retention that the file omits, and that the queue keeps.
+/// A retention that the queue keeps, although the file has another one or none.
 #[derive(serde::Serialize)]
 pub struct KeptRetention {
     pub queue: String,
     pub key: &'static str,
-    /// What the server's default would do.
+    /// Whether the file states the retention that was not applied.
+    pub is_stated: bool,
+    /// What that retention would do.
     pub reason: String,
 }
 
-/// Restores the retentions that `new` omits, if the server's defaults would delete something now.
-pub async fn keep_omitted(
+/// Restores the retentions whose change would delete something now: those that `new` omits, and optionally the others.
+pub async fn keep_if_deleting(
     client: &ClientFlags,
     own: &QueueSettings,
     new: &mut QueueSettings,
+    keeps_stated: bool,
 ) -> Result<Vec<KeptRetention>, CommandError> {
     type Field = fn(&mut QueueSettings) -> &mut i64;
-    let fields: [(_, Field); 2] = [
+    let fields: [(_, Field); 3] = [
         ("retention", |queue| &mut queue.retention),
         ("payload-retention", |queue| &mut queue.payload_retention),
+        ("dead-retention", |queue| &mut queue.dead_retention),
     ];
     let mut kept = Vec::new();
     for (key, field) in fields {
-        let mut reset = own.clone();
-        let seconds = std::mem::take(field(&mut reset));
-        if seconds == 0 || *field(new) != 0 {
+        let (mut reset, is_stated) = (own.clone(), *field(new) != 0);
+        let seconds = std::mem::replace(field(&mut reset), *field(new));
+        if seconds == *field(new) || is_stated && !keeps_stated {
             continue;
         }
         let mut old = get_queue(client, &own.queue, 0).await?;
@@ -48,7 +52,12 @@ pub async fn keep_omitted(
         if let Some(reason) = deletions(client, &old, &reset).await?.into_iter().next() {
             *field(new) = seconds;
             let queue = own.queue.clone();
-            kept.push(KeptRetention { queue, key, reason });
+            kept.push(KeptRetention {
+                queue,
+                key,
+                is_stated,
+                reason,
+            });
         }
     }
     Ok(kept)

@@ -14,7 +14,7 @@ use crate::proto::v1alpha1::DeleteTaskLogsRequest;
 
 /// Delete the logs of all attempts of a task
 ///
-/// The task, its errors and its history remain. An attempt that is still running continues to log.
+/// The task, its errors and its history remain. If an attempt is still running, the rest of its log is dropped too.
 #[derive(Debug, Args)]
 pub struct DeleteTaskLogs {
     #[command(flatten)]
@@ -35,7 +35,7 @@ impl DeleteTaskLogs {
 
 /// Delete the logs of all attempts that ran in a queue
 ///
-/// The tasks, their errors and their histories remain. Attempts that are still running continue to log. The command asks for
+/// The tasks, their errors and their histories remain. If such an attempt is still running, the rest of its log is dropped too. The command asks for
 /// confirmation; without a terminal, --yes is required.
 #[derive(Debug, Args)]
 pub struct DeleteQueueLogs {

@@ -10,6 +10,10 @@
     {{- include "corndogs.clientVariables" (dict "root" .root "token" "operator-token") | nindent 4 }}
     - name: CORNDOGS_SETTINGS_WAIT
       value: {{ printf "%ds" .seconds | quote }}
+    {{- if .isRollback }}
+    - name: CORNDOGS_SETTINGS_KEEP_RETENTIONS
+      value: "true"
+    {{- end }}
   volumeMounts:
     {{- append .mounts (dict "name" "settings-file" "mountPath" "/settings-file" "readOnly" true) | toYaml | nindent 4 }}
 {{- end }}
@@ -24,16 +28,20 @@
 {{- if .Values.replicas }}
 {{- $files := include "corndogs.hookFiles" (dict "root" . "rules" "rules" "awaits" true) | fromJson }}
 {{- $file := dict "name" "settings-file" "configMap" (dict "name" (printf "%s-settings" (include "corndogs.fullname" .))) }}
-{{- $job := dict "root" . "suffix" "settings" "events" "post-install,post-upgrade,post-rollback" "weight" 4 }}
+{{- $job := dict "root" . "weight" 4 }}
 {{- /* The command waits for the cluster version that a setting needs. That of 0.6.0 reports the setting as invalid meanwhile. */}}
 {{- $waits := not (regexMatch "^v?0\\.6\\." (toString .Values.image.tag)) }}
 {{- $_ := set $job "retries" (ternary 0 (ternary 1 100 .Release.IsInstall) $waits) }}
 {{- $_ := set $job "keepsLog" true }}
 {{- $_ := set $job "seconds" (add .Values.hooks.waitSeconds .Values.hooks.timeoutSeconds) }}
 {{- $_ := set $job "volumes" (append $files.volumes $file | toYaml) }}
-{{- $_ := set $job "containers" (include "corndogs.settingsContainer" (dict "root" . "mounts" $files.mounts "seconds" $job.seconds)) }}
+{{- range $suffix, $events := dict "settings" "post-install,post-upgrade" "revert" "post-rollback" }}
+{{- $container := dict "root" $ "mounts" $files.mounts "seconds" $job.seconds "isRollback" (eq $suffix "revert") }}
+{{- $own := dict "suffix" $suffix "events" $events "containers" (include "corndogs.settingsContainer" $container) }}
+{{- range $key, $value := $own }}{{ $_ := set $job $key $value }}{{ end }}
 ---
 # Retries, because without --wait the nodes are still starting or being replaced.
 {{ include "corndogs.hookJob" $job }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use metrics::counter;
 
-use super::{INTERVAL, as_ns};
+use super::INTERVAL;
 use crate::clock;
 use crate::node::step_throttle::{MAX_STEP_TASKS, StepThrottle};
 use crate::node::{Envelope, Node, NodeError};
 use crate::proto::durable::{self, RecordWrite, WriteRecords, command::Kind};
-use crate::read::task_logs::{self, StoredPage};
+use crate::read::task_logs;
 use crate::store::rows::ExpiringKey;
-use crate::store::{StoreError, View};
 
 /// The pages that are read while the state is locked.
 const SCAN_PAGES: usize = 200;
@@ -32,20 +31,25 @@ impl Node {
         let mut steps = StepThrottle::foreground(MAX_STEP_TASKS);
         let (mut after, mut last_attempt, mut attempts) = (String::new(), String::new(), 0);
         loop {
-            let scan =
-                |view: &dyn View| task_logs::scan(view, (namespace, prefix), &after, SCAN_PAGES);
-            let pages = self.read_local(scan)?;
-            let Some(last) = pages.last() else {
+            let mut writes = Vec::new();
+            let last = self.read_local(|view| {
+                let mut pages = task_logs::scan(view, (namespace, prefix), &after, SCAN_PAGES)?;
+                for page in &pages {
+                    let Some(write) = page.to_deletion(view, self.log_retention_s())? else {
+                        continue;
+                    };
+                    writes.push(write);
+                    if page.attempt_key() != last_attempt {
+                        (last_attempt, attempts) = (page.attempt_key().to_owned(), attempts + 1);
+                    }
+                }
+                Ok(pages.pop())
+            })?;
+            let Some(last) = last else {
                 return Ok(attempts);
             };
-            after.clone_from(&last.key);
-            for page in &pages {
-                if page.attempt_key() != last_attempt {
-                    (last_attempt, attempts) = (page.attempt_key().to_owned(), attempts + 1);
-                }
-            }
-            let keys = pages.into_iter().map(|page| page.key).collect();
-            delete(self, &mut steps, namespace, keys).await?;
+            after = last.key;
+            write_in_steps(self, &mut steps, namespace, writes).await?;
         }
     }
 }
@@ -68,13 +72,15 @@ async fn delete_obsolete(node: &Node) -> Result<(), NodeError> {
         let mut after = Some(String::new());
         while let Some(from) = after.filter(|_| node.is_ready_leader()) {
             let started = clock::monotonic();
-            let retention_ns = as_ns(Duration::from_secs(node.log_retention_s().into()));
-            let oldest_ns = node.clock.now().wall_ns.saturating_sub(retention_ns);
-            let keys;
-            (keys, after) = node.read_local(|view| {
-                let pages = task_logs::scan(view, (&namespace, ""), &from, SCAN_PAGES)?;
-                let last = pages.last().map(|page| page.key.clone());
-                Ok((select_obsolete(view, pages, oldest_ns)?, last))
+            let (now, mut keys) = (node.clock.now(), Vec::new());
+            after = node.read_local(|view| {
+                let mut pages = task_logs::scan(view, (&namespace, ""), &from, SCAN_PAGES)?;
+                for page in &pages {
+                    if page.is_obsolete(view, now, node.log_retention_s())? {
+                        keys.push(page.key.clone());
+                    }
+                }
+                Ok(pages.pop().map(|last| last.key))
             })?;
             if keys.is_empty() {
                 let pause = (clock::monotonic() - started) * PAUSE_FACTOR;
@@ -84,21 +90,6 @@ async fn delete_obsolete(node: &Node) -> Result<(), NodeError> {
         }
     }
     Ok(())
-}
-
-/// The keys of the pages that were written before `oldest_ns`, or whose task has been purged.
-fn select_obsolete(
-    view: &dyn View,
-    pages: Vec<StoredPage>,
-    oldest_ns: i64,
-) -> Result<Vec<String>, StoreError> {
-    let mut keys = Vec::new();
-    for page in pages {
-        if page.written_ns < oldest_ns || page.is_orphan(view)? {
-            keys.push(page.key);
-        }
-    }
-    Ok(keys)
 }
 
 /// Deletes pages for the size limit. An eviction by `ForgetEarly` would open an incident.
@@ -130,7 +121,16 @@ async fn delete(
         key,
         ..RecordWrite::default()
     };
-    let mut writes: Vec<_> = keys.into_iter().map(deletion).collect();
+    let writes = keys.into_iter().map(deletion).collect();
+    write_in_steps(node, steps, namespace, writes).await
+}
+
+async fn write_in_steps(
+    node: &Node,
+    steps: &mut StepThrottle,
+    namespace: &str,
+    mut writes: Vec<RecordWrite>,
+) -> Result<(), NodeError> {
     while !writes.is_empty() {
         let step = |limit| {
             let writes = writes.drain(..writes.len().min(limit as usize)).collect();

@@ -225,6 +225,7 @@ fn schedule_to_proto(name: &str, schedule: durable::Schedule, outcomes: Outcomes
         author: schedule.author,
         is_author_denied: false,
         is_paused_by_file: schedule.is_paused_by_file,
+        is_taken_from_file: schedule.is_taken_from_file,
     }
 }
 

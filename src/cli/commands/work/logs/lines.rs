@@ -12,8 +12,11 @@ const HEAD_BYTES: usize = PAGE_BYTES - 96;
 const TAIL_BYTES: usize = 1000;
 /// Buffered beyond each of the two, so that no character is cut in either.
 const MARGIN_BYTES: usize = 4;
-/// How long an unterminated line waits for its end. A progress bar is sampled at this interval.
+/// How long an unterminated line waits for its end. A progress bar is first sampled at this interval.
 const UNTERMINATED_DELAY: Duration = Duration::from_millis(500);
+/// After this many samples, each interval is longer by this factor, so that a day needs fewer than a hundred.
+const FREQUENT_SAMPLES: i32 = 10;
+const SAMPLE_GROWTH: f64 = 1.15;
 
 /// The unterminated line of one stream.
 #[derive(Default)]
@@ -26,6 +29,7 @@ pub struct Lines {
     is_bar: bool,
     /// Whether the line was flushed, so that its newline adds no empty line.
     is_flushed: bool,
+    bar_samples: i32,
     pub flush_at: Option<Duration>,
 }
 
@@ -53,8 +57,16 @@ impl Lines {
             piece = &piece[at + 1..];
         }
         self.extend(piece);
-        if !self.text.is_empty() && *self.flush_at.get_or_insert(now + UNTERMINATED_DELAY) <= now {
+        let delay = self.flush_delay();
+        if !self.text.is_empty() && *self.flush_at.get_or_insert(now + delay) <= now {
             self.flush(pages);
+        }
+    }
+
+    fn flush_delay(&self) -> Duration {
+        match self.bar_samples - FREQUENT_SAMPLES {
+            further @ 1.. if self.is_bar => UNTERMINATED_DELAY.mul_f64(SAMPLE_GROWTH.powi(further)),
+            _ => UNTERMINATED_DELAY,
         }
     }
 
@@ -75,6 +87,7 @@ impl Lines {
 
     /// Logs the unterminated line, except for a character whose remaining bytes may follow.
     pub fn flush(&mut self, pages: &mut Pages) {
+        self.bar_samples += i32::from(self.is_bar);
         let last = self.text.utf8_chunks().last();
         let incomplete = last.map_or(0, |chunk| chunk.invalid().len());
         let rest = self.text.split_off(self.text.len() - incomplete);
@@ -137,6 +150,17 @@ mod tests {
     fn progress_bar_is_sampled() {
         let lines = logged(&[(0, b"\r1%\r2%"), (1, b"\r3%\r4%"), (1, b"\ndone\n")]);
         assert_eq!(lines, ["4%", "done"]);
+    }
+
+    #[test]
+    fn hours_of_progress_displace_no_warning() {
+        let bar = format!("\r{:>100}", "1%");
+        let mut pieces: Vec<_> = (0..4 * 3600)
+            .map(|second| (second, bar.as_bytes()))
+            .collect();
+        pieces[600].1 = b"\nwarning\n";
+        let lines = logged(&pieces);
+        assert!(lines.contains(&"warning".to_owned()) && (50..100).contains(&lines.len()));
     }
 
     #[test]

@@ -16,9 +16,9 @@ use crate::proto::durable::LogPage;
 use crate::proto::v1alpha1::{ReadTaskLogsRequest, ReadTaskLogsResponse, TaskLogSegment};
 use crate::queue::base::lookup;
 use crate::read::task_logs::{self, TaskLogs};
-use crate::store::View;
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{Task, TransitionKind};
+use crate::store::{StoreError, View};
 
 pub async fn read(
     backend: &Backend,
@@ -39,10 +39,11 @@ pub async fn read(
             0 => logs.attempts.first().copied().unwrap_or(0),
             attempt => attempt,
         };
-        let pages = logs.pages(attempt)?;
+        let mut pages = logs.pages(attempt)?;
+        pages.retain(|page| !page.is_deleted);
         let (segments, end) = to_segments(&pages, request.from_offset.unsigned_abs());
         let absence = match pages.is_empty() {
-            true => explain_absence(&backend.node, view, &task, request.attempt),
+            true => explain_absence(&backend.node, view, &task, request.attempt)?,
             false => String::new(),
         };
         Ok(ReadTaskLogsResponse {
@@ -57,39 +58,49 @@ pub async fn read(
 }
 
 /// Why an attempt has no log; 0 means any attempt. The server doesn't know the workers' settings, so some reasons are lists.
-fn explain_absence(node: &Node, view: &dyn View, task: &Task, attempt: i64) -> String {
+fn explain_absence(
+    node: &Node,
+    view: &dyn View,
+    task: &Task,
+    attempt: i64,
+) -> Result<String, StoreError> {
     let retention_s = i64::from(node.log_retention_s());
     let oldest_ns = node.clock().now().wall_ns - retention_s * NS_PER_S;
     let attempt = if attempt == 0 { task.attempt } else { attempt };
+    let is_deleted =
+        task_logs::first_page(view, task, attempt)?.is_some_and(|page| page.is_deleted);
     let ends = task.history.newest_first().filter(|one| {
         one.attempt == attempt
             && !matches!(one.kind, TransitionKind::Claimed | TransitionKind::Updated)
     });
     let reason = match ends.last() {
-        _ if attempt == 0 => return "no worker has claimed the task".to_owned(),
-        _ if attempt > task.attempt => return "the attempt has not started".to_owned(),
+        _ if attempt == 0 => return Ok("no worker has claimed the task".to_owned()),
+        _ if attempt > task.attempt => return Ok("the attempt has not started".to_owned()),
+        _ if is_deleted => return Ok("an operator has deleted it".to_owned()),
         _ if attempt == task.attempt && task.is_in_flight() => "has logged nothing yet",
         Some(end) if end.at_ns < oldest_ns => {
             let retention = durations::compact(retention_s);
-            return format!("logs are deleted after {retention} (--task-log-retention)");
+            return Ok(format!(
+                "logs are deleted after {retention} (--task-log-retention)"
+            ));
         }
         Some(end) if matches!(end.kind, TransitionKind::Failed | TransitionKind::TimedOut) => {
-            "logged nothing, or lost its log to an operator or to --max-logs"
+            "logged nothing, or lost its log to --max-logs"
         }
-        _ => {
-            "succeeded with --logs failed, logged nothing, or lost its log to an operator or to --max-logs"
-        }
+        _ => "succeeded with --logs failed, logged nothing, or lost its log to --max-logs",
     };
     let sizes = view.ledger().history().logs();
-    match sizes.namespace_bytes(&task_logs::namespace(&task.queue)) {
-        0 => format!(
-            "no task of this queue has a log. Workers store logs only with --logs failed or CORNDOGS_TASK_LOGS=failed (or all), \
+    Ok(
+        match sizes.namespace_bytes(&task_logs::namespace(&task.queue)) {
+            0 => format!(
+                "no task of this queue has a log. Workers store logs only with --logs failed or CORNDOGS_TASK_LOGS=failed (or all), \
              or if they call WriteTaskLogs. If yours do, the attempt ran in a batch, or {reason}"
-        ),
-        _ => format!(
-            "the attempt {reason}. Otherwise, it ran in a batch, or in a worker that stores no logs"
-        ),
-    }
+            ),
+            _ => format!(
+                "the attempt {reason}. Otherwise, it ran in a batch, or in a worker that stores no logs"
+            ),
+        },
+    )
 }
 
 /// Joins the text of adjacent pages from an offset on, and returns the offset of its end.

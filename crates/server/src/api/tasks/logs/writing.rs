@@ -155,9 +155,13 @@ fn plan(
     }) else {
         return Ok(None);
     };
-    let appended = match write.text.as_ref().filter(|page| is_plain(page)) {
-        Some(page) => task_logs::append_conflicting(view, (&task, write.attempt), &page.text)?,
-        None => None,
+    let first = task_logs::first_page(view, &task, write.attempt)?;
+    let appended = match (&first, write.text.as_ref().filter(|page| is_plain(page))) {
+        (Some(first), _) if first.is_deleted => return Ok(None),
+        (Some(first), Some(page)) => {
+            task_logs::append_conflicting(view, (&task, write.attempt), first, &page.text)?
+        }
+        _ => None,
     };
     let writes = match appended.as_ref().or(write.text.as_ref()) {
         Some(text) => task_logs::writes(view, (&task, write.attempt), text, ttl_s)?,
