@@ -87,7 +87,9 @@ def test_hours_of_progress_displace_no_warning(log: AttemptLog, monkeypatch: pyt
             log.write("WARNING", "slow")
         log.end_lines(1)
     log.end_lines()
-    assert "WARNING slow" in text(log) and text(log).endswith(" 14399\n") and 50 < text(log).count("\n") < 100
+    assert "WARNING slow" in text(log)
+    assert text(log).endswith(" 14399\n")
+    assert 50 < text(log).count("\n") < 100
 
 
 def test_nested_progress_bar_is_condensed(log: AttemptLog) -> None:
