@@ -95,7 +95,7 @@ async fn capabilities_come_with_tasks_and_after_changes() {
         .await;
     assert_eq!(
         worker.capabilities,
-        [&CAPABILITIES[..15], &CAPABILITIES[..]]
+        [&CAPABILITIES[..16], &CAPABILITIES[..]]
     );
 
     let claim = json!({"next": {"queue": "q", "waitMs": 30_000}, "maxTasks": 1});
