@@ -108,8 +108,8 @@ def test_settings_are_checked_first_retried_and_rolled_back(release: Release, na
     release.reject({"settings": "typo", "podLabels": {"restart": "now"}}, failing="settings apply")
     assert (len(release.hooks), release.state(), stored()) == (1, before, "[queue.first]")
 
-    # The cluster version rises only after the last pod was replaced.
-    release.settings_exits = [2, 2]
+    # A pod can also fail for other reasons, such as an eviction.
+    release.settings_exits = [137]
     release.deploy({"settings": "[queue.second]"})
     assert (release.settings_exits, stored()) == ([], "[queue.second]")
     release.helm("rollback", 1)
@@ -117,9 +117,9 @@ def test_settings_are_checked_first_retried_and_rolled_back(release: Release, na
 
 
 def test_install_waits_for_the_nodes_but_not_for_invalid_settings(release: Release) -> None:
-    release.settings_exits = [1, 2, 2]
+    release.settings_exits = [1, 2]
     release.reject({"settings": "typo"})
-    assert len(release.hooks) == 3
+    assert len(release.hooks) == 2
 
 
 def test_settings_can_be_added_to_the_reused_values_of_the_earlier_release(release: Release, tmp_path: Path) -> None:

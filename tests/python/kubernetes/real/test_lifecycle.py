@@ -146,6 +146,22 @@ def test_settings(table: Table) -> None:
             assert "nightly" in output + failed_hook_logs(release), output
             assert (exported(), release.processes()) == ((20, "0 4 * * *"), processes)
             assert namespace.get("statefulset", "corndogs")["spec"]["template"] == template
+        with table.step("A conflict in `settings` fails at the first try", namespace):
+            bad = declaring(1, "0 5 * * *")
+            bad["settings"]["queue"]["mail"]["payload-retention"] = "7d"
+            bad["settings"]["limit"] = {"calls": {"by": "customer"}}
+            release.deploy(bad)
+            bad["settings"]["limit"]["calls"]["by"] = "region"
+            code, output = release.deploy(bad, check=False)
+            assert code != 0 and "cannot be changed" in output + failed_hook_logs(release), output
+            assert namespace.get("job", "corndogs-settings")["status"]["failed"] == 1
+        with table.step("A rollback of `settings` keeps a new retention", namespace):
+            task = release.corndogs("task", "submit", "-q", "mail", "--payload", "kept")[0]["task"]["uuid"]
+            run("task", "complete", task)
+            release.helm("rollback", 1)
+            assert exported() == (10, "0 3 * * *")
+            assert "keeps its payload-retention" in release.read("logs", "job/corndogs-revert")
+            assert release.corndogs("task", "get", task)[0]["is_payload_kept"]
 
 
 def test_scale_up(step, release):
