@@ -105,3 +105,12 @@ def test_file_of_a_team_is_rejected_before_any_change_if_a_name_is_taken(start: 
     for table, expected in [("[schedule.nightly]\nevery = 60\nqueue = 'bill-eu'", "already exists"), ("[limit.everywhere]", "excludes")]:
         assert expected in company.deploy.apply(own + table, "--only-queues bill-*", USAGE)
     assert company.deploy.export() == before
+
+
+def test_export_for_a_team_can_be_applied_by_that_team(sh: Settings) -> None:
+    objects = "[queue.{0}]\nrate-limit = '5/s'\n[limit.{0}]\nqueue = '{0}'\n[schedule.{0}]\ncron = '@daily'\nqueue = '{0}'\n"
+    sh.apply(objects.format("bill-eu") + objects.format("mail") + "[limit.shared]\nqueue = ['bill-eu', 'mail']\n[limit.everywhere]")
+    exported = sh.text("settings export --only-queues bill-*")
+    tables = [line for line in exported.splitlines() if line.startswith("[")]
+    assert tables == ["[queue.bill-eu]", "[limit.bill-eu]", "[schedule.bill-eu]"]
+    assert sh.diff(exported, "--only-queues bill-* --prune", code=DONE) == "No changes.\n"

@@ -20,13 +20,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use corndogs_console::CommandError;
 use corndogs_console::notice::print_note;
 
 use self::file::{MAX_FILE_BYTES, SettingsFile};
-use self::objects::Settings;
+use self::objects::{Id, Settings};
 use self::patience::Patience;
-use self::permissions::Permissions;
+use self::permissions::{Permissions, covers};
 use self::plan::{Action, Plan, Reach};
 use crate::cli::connection::client::{ClientFlags, MutationFlags};
 use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
@@ -50,6 +51,9 @@ verbs! {
 /// Schedules that applications have declared are omitted, and listed on stderr.
 #[derive(Debug, Args)]
 pub struct ExportSettings {
+    /// Export only the objects of these queues, for a team's own file. A pattern is a name, or a prefix followed by *.
+    #[arg(long, value_name = "PATTERN", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
+    only_queues: Vec<String>,
     #[command(flatten)]
     client: ClientFlags,
 }
@@ -58,9 +62,11 @@ impl ExportSettings {
     async fn run(mut self) -> Result<CommandOutput, CommandError> {
         let permissions = connect(&mut self.client).await?;
         let settings = Settings::fetch(&self.client, &permissions).await?;
-        let text = settings.to_toml();
+        let is_exported = |id: &Id| covers(&self.only_queues, &settings.queues_of(id));
+        let text = settings.to_toml(is_exported);
         let omitted: Vec<_> = settings
             .application_schedules()
+            .filter(is_exported)
             .map(|id| format!("\n    {id}"))
             .collect();
         if !omitted.is_empty() {

@@ -174,10 +174,10 @@ impl Settings {
             .chain(schedules.map(|schedule| Kind::Schedule.id(&schedule.name)))
     }
 
-    pub fn to_toml(&self) -> String {
+    pub fn to_toml(&self, includes: impl Fn(&Id) -> bool) -> String {
         let mut text =
             "# Queues, limits and schedules, for `corndogs settings apply`.\n".to_owned();
-        for id in self.ids(needs_own_table) {
+        for id in self.ids(needs_own_table).filter(includes) {
             let Some(keys) = self.keys(&id) else { continue };
             _ = writeln!(text, "\n[{}.{}]", id.kind.name(), quote_key(&id.name));
             for (key, value) in keys.0 {

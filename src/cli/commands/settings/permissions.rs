@@ -67,8 +67,12 @@ impl Permissions {
             None if queues.is_empty() && !self.has(roles, None) => "all queues".to_owned(),
             None => return Ok(()),
         };
+        let alternative = match roles {
+            READ => ", or with the role operate to apply the file",
+            _ => "",
+        };
         Err(CommandError::Failed(format!(
-            "{object} requires the role {} on {place}; nothing was done\nhint: use a token with that role",
+            "{object} requires the role {} on {place}; nothing was done\nhint: use a token with that role{alternative}",
             roles[0]
         )))
     }
