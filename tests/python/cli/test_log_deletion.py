@@ -15,7 +15,8 @@ def test_operator_deletes_the_logs_of_a_task_and_then_of_its_queue(server: Serve
         shop.call("WriteTaskLogs", writes=[{"uuid": uuids[-1], "attempt": 1, "text": "secret"}])
         shop.call("FailTask", uuid=uuids[-1], attempt=1, retryAfter=-1)
 
-    assert shop.run("task", "delete-logs", uuids[0]).stdout == b"deleted the log of 1 attempt\n"
+    deleted = shop.run("task", "delete-logs", uuids[0])
+    assert deleted.stdout == b"deleted the log of 1 attempt\n" and b"errors are not part of a log" in deleted.stderr
     shown = shop.run("task", "logs", uuids[0])
     assert b"secret" not in shown.stdout and b"an operator has deleted it" in shown.stderr
     assert b"CORNDOGS_TASK_LOGS" not in shown.stderr

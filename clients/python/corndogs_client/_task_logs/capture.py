@@ -8,6 +8,7 @@ import codecs
 import functools
 import io
 import logging
+import os
 import re
 import sys
 import threading
@@ -60,8 +61,7 @@ class _Entry:
             return
         texts = self.texts.copy()
         text = texts.popitem()[1] if len(texts) == 1 else texts[max(texts, key=lambda key: key[0])]
-        if "\x1b" in text:
-            text = _COLOR.sub("", text)
+        text = _without_colors(text)
         if prefix := _REDUNDANT_PREFIX.match(text):
             text = text[prefix.end() :]
         level = "" if self.level in text[:60] else self.level
@@ -85,7 +85,7 @@ def install() -> None:
     """Repeating this affects only streams that have been replaced meanwhile."""
     intercept(logging.Logger, "callHandlers", _call_handlers)
     intercept(logging.Handler, "handle", _handle)
-    intercept(logging.FileHandler, "_open", lambda open_file, handler: _watch(open_file(handler)))
+    intercept(logging.FileHandler, "_open", lambda open_file, handler: _watch(open_file(handler), handler))
     intercept(SysLogHandler, "format", _format_for_syslog)
     intercept(QueueHandler, "enqueue", _defer)
     intercept(QueueListener, "handle", _handle_deferred)
@@ -93,6 +93,10 @@ def install() -> None:
     intercept(MemoryHandler, "flush", lambda flush, handler: _collect(None, flush, handler))
     for stream in _consoles():
         _watch(stream)
+
+
+def _without_colors(text: str) -> str:
+    return _COLOR.sub("", text) if "\x1b" in text else text
 
 
 def _consoles() -> tuple[Any, ...]:
@@ -146,16 +150,25 @@ def copy(sink: Sink, source: Source | Late, text: str) -> None:
         sink(source, "\n".join(lines[end - _MAX_LINES : end]) + "\n" * (end < len(lines)))
 
 
-def _watch(stream: Any) -> Any:
+def _watch(stream: Any, handler: logging.Handler | None = None) -> Any:
     """Patches a stream in place, so that references from before also lead here. A wrapper is skipped, because it may
     drop or mask text before it writes to a real stream.
     """
     is_real = getattr(type(stream), "write", None) in (io.TextIOWrapper.write, codecs.StreamWriter.write)
-    if is_real and "_corndogs_capture" not in vars(stream):
+    if is_real and "_corndogs_capture" not in vars(stream) and not _is_discarded(stream, handler):
         is_console = any(stream is each for each in _consoles())
         write = functools.partial(_write, id(stream), is_console, stream.write)
         vars(stream).update(write=write, _corndogs_capture=True)
     return stream
+
+
+def _is_discarded(stream: Any, handler: logging.Handler | None) -> bool:
+    """The null device silences output, except for the handler that a program adds for its task logs."""
+    try:
+        return stream.name == os.devnull and getattr(handler, "name", None) != "corndogs"
+    except (AttributeError, ValueError):
+        # A stream in memory has no name, and a detached one raises ValueError.
+        return False
 
 
 def _write(stream: int, is_console: bool, write: Original, text: Any) -> Any:
@@ -163,7 +176,7 @@ def _write(stream: int, is_console: bool, write: Original, text: Any) -> Any:
     if isinstance(text, str):
         if (sink := current.get()) is not None:
             if is_console:
-                call_with(None, copy, sink, (stream, threading.get_ident()), text)
+                call_with(None, copy, sink, (stream, threading.get_ident()), _without_colors(text))
         elif (handling := _handling.get()) is not None:
             handling.add(is_console, text)
     return write(text)
@@ -207,7 +220,7 @@ def _handle(handle: Original, handler: logging.Handler, record: logging.LogRecor
     if (handling := _handling.get()) is not None:
         handling.handler = id(handler)
         if (stream := getattr(handler, "stream", None)) is not None and not hasattr(stream, "_corndogs_capture"):
-            _watch(stream)
+            _watch(stream, handler)
     elif id(record) in _deferred:
         return _handle_deferred(functools.partial(_handle, handle), handler, record)
     return handle(handler, record)

@@ -9,7 +9,10 @@ import pytest
 PRELUDE = """
 import logging, logging.config, logging.handlers, os, sys
 from corndogs_client._task_logs import capture
-early = logging.FileHandler(os.devnull)
+def selecting(handler):
+    handler.name = "corndogs"
+    return handler
+early = selecting(logging.FileHandler(os.devnull))
 capture.install()
 captured, log = [], logging.getLogger("shop")
 def sink(source, text):
@@ -70,10 +73,20 @@ def test_invalid_record_raises_nothing() -> None:
     assert f"{captured}\n" == f"WARNING {stderr}"
 
 
-def test_silenced_logger_is_not_captured() -> None:
-    captured, stderr = run("""
+@pytest.mark.parametrize(
+    "silence",
+    [
+        "log.addHandler(logging.NullHandler())",
+        "log.addHandler(logging.StreamHandler(open(os.devnull, 'w')))",
+        "log.addHandler(logging.FileHandler(os.devnull))",
+        "log.addHandler(logging.FileHandler(os.devnull, delay=True))",
+        "sys.stderr = open(os.devnull, 'w'); capture.install(); print('password', file=sys.stderr)",
+    ],
+)
+def test_silenced_logger_is_not_captured(silence: str) -> None:
+    captured, stderr = run(f"""
 logging.basicConfig()
-log.addHandler(logging.NullHandler())
+{silence}
 log.propagate = False
 log.error("password")
 """)
@@ -85,7 +98,8 @@ log.error("password")
     [
         "masking(logging.StreamHandler())",
         "masking(early)",
-        "masking(logging.handlers.WatchedFileHandler(os.devnull, delay=True))",
+        "masking(selecting(logging.handlers.WatchedFileHandler(os.devnull, delay=True)))",
+        "masking(logging.FileHandler(file.name, delay=True))",
         "masking(logging.handlers.SysLogHandler(syslog.getsockname()))",
         "logging.handlers.MemoryHandler(10, target=masking(early))",
         "masking(logging.StreamHandler(sys.stderr)), masking(logging.StreamHandler()), masking(early)",
@@ -95,7 +109,8 @@ log.error("password")
 )
 def test_record_is_stored_once_as_a_handler_writes_it(handlers: str) -> None:
     captured, _ = run(f"""
-import queue, socket
+import queue, socket, tempfile
+file = tempfile.NamedTemporaryFile()
 syslog, waiting = socket.socket(type=socket.SOCK_DGRAM), queue.Queue()
 syslog.bind(("127.0.0.1", 0))
 def queued(handler):
@@ -107,6 +122,10 @@ log.error("declined", extra=dict(order=4711))
 waiting.join()
 """)
     assert captured == "INFO password *** order=0|ERROR declined order=4711"
+
+
+def test_printed_colors_are_not_stored() -> None:
+    assert run(r"sys.stderr.write('\x1b[36morder\x1b[0m=7')") == ("order=7", "\x1b[36morder\x1b[0m=7")
 
 
 def test_console_wins_over_a_file() -> None:

@@ -4,6 +4,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_name;
+use corndogs_console::notice::print_note;
 
 use super::lookup::TaskLookup;
 use crate::cli::connection::client::{MutationFlags, TaskService};
@@ -77,6 +78,9 @@ async fn delete(
     let response = flags.mutate(request, TaskService::delete_task_logs).await?;
     if let Some(message) = if_none.filter(|_| response.deleted == 0) {
         return Err(CommandError::Failed(message));
+    }
+    if response.deleted > 0 {
+        print_note("errors are not part of a log, and remain; they can quote a program's output");
     }
     flags
         .client

@@ -85,7 +85,7 @@ fn explain_absence(
             ));
         }
         Some(end) if matches!(end.kind, TransitionKind::Failed | TransitionKind::TimedOut) => {
-            "logged nothing, or lost its log to --max-logs"
+            "logged nothing that its worker captures, or lost its log to a crash or to --max-logs"
         }
         _ => "succeeded with --logs failed, logged nothing, or lost its log to --max-logs",
     };
