@@ -56,6 +56,8 @@ def test_omitted_queue_or_retention_never_deletes_tasks(start: Any) -> None:
         assert (sh.queue("mail")["retention"], sh.queue("mail")["default_max_attempts"]) == (86_400, attempts)
         sh.diff(file, "--prune", DONE)
     assert sh.listed("--status completed") == [uuid]
+    sh(shown.split("or run: corndogs ")[1].splitlines()[0])
+    assert sh.queue("mail")["retention"] == 0
 
 
 def test_omitted_retention_is_kept_if_the_archives_size_limit_would_delete_tasks(start: Any) -> None:

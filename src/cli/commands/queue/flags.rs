@@ -76,8 +76,8 @@ pub struct SettingFlags {
     /// The lease duration (visibility timeout) if neither the claim nor the task specifies one: seconds, or a duration.
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     default_claim_timeout: Option<i64>,
-    /// How long completed and canceled tasks are kept: seconds, or a duration such as 7d.
-    #[arg(long, value_name = "DURATION", value_parser = |text: &str| Retention::parse(text, parse_seconds))]
+    /// How long completed and canceled tasks are kept: seconds, a duration such as 7d, or default for the server's --archive-retention.
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| Retention::parse(text, parse_retention))]
     retention: Option<Retention>,
     /// How long finished tasks keep their payloads and step values, for `task get` and `task rerun`: a duration such as 7d,
     /// off, or default for the server's --payload-retention.
@@ -164,6 +164,13 @@ fn parse_max_bytes(text: &str) -> Result<i64, String> {
     match text {
         "0" | "off" => Ok(0),
         _ => i64::try_from(parse_size(text)?).map_err(|_| "is too large".to_owned()),
+    }
+}
+
+fn parse_retention(text: &str) -> Result<i64, String> {
+    match text {
+        "default" => Ok(0),
+        _ => parse_seconds(text),
     }
 }
 
