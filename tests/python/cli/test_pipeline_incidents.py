@@ -5,6 +5,7 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from polling import until
 from test_cli import FAILED
 from test_notification_scenarios import Queue, Stage, Want, judge
 from test_notifications import serve_webhook
@@ -112,6 +113,11 @@ def misspelled_state_until_its_tasks_are_moved(q, minute):
     orders(q, paid="pakced" if 2 <= minute < 7 else "packed")
 
 
+@bad(Want(4, 7, "pakced instead of packed"))
+def misspelled_state_is_rolled_back_before_the_first_message(q, minute):
+    orders(q, paid="pakced" if 2 <= minute < 4 else "packed")
+
+
 @bad(Want(5, 7, "nwe instead of new"))
 def producer_misspells_the_first_state(q, minute):
     q.submit(3, currentState="new" if minute < 2 else "nwe")
@@ -210,6 +216,39 @@ def test_one_claim_after_a_long_outage_does_not_make_a_stage_periodic(tmp_path):
         assert any("stage paid" in text for text in open_incidents(stage))
 
 
+def test_incident_of_an_established_branch_ends_when_the_stage_gets_tasks_again(tmp_path):
+    with serve_webhook() as webhook, Stage(tmp_path / "server", webhook) as stage:
+        q = Queue(stage, "orders")
+        for _ in range(6):
+            stage.clock.advance(3600)
+            orders(q, 19)
+            orders(q, 1, paid="rejected")
+        for rejected in range(1, 9):
+            stage.clock.advance(60)
+            orders(q, 1, paid="rejected")
+            assert rejected > 3 or open_incidents(stage) == []
+        assert any("rejected instead of packed" in text for text in open_incidents(stage))
+
+        def has_ended():
+            stage.clock.advance(30)
+            orders(q)
+            return open_incidents(stage) == []
+
+        until(has_ended)
+
+
+def test_backlog_is_not_attributed_to_the_customer_of_resting_tasks(tmp_path):
+    with serve_webhook() as webhook, Stage(tmp_path / "server", webhook) as stage:
+        q = Queue(stage, "orders")
+        stage.node.submit(q.name, 200, currentState="new", metadata={"customer": "finished"})
+        orders(q, 0)
+        stage.node.submit(q.name, 24, currentState="new", metadata={"customer": "waiting"})
+        orders(q, 1, paid=None)
+        stage.clock.advance(20 * 60)
+        orders(q, 0, paid=None)
+        assert [text.rpartition("; ")[2] for text in open_incidents(stage)] == ["most of its tasks have customer waiting"]
+
+
 def test_timed_pause_of_the_default_state_is_no_incident(tmp_path):
     with serve_webhook() as webhook, Stage(tmp_path / "server", webhook) as stage:
         q = Queue(stage, "mail")
@@ -219,6 +258,34 @@ def test_timed_pause_of_the_default_state_is_no_incident(tmp_path):
         stage.clock.advance(40 * 60)
         q.submit(1)
         assert open_incidents(stage) == []
+
+
+def test_overview_calls_resting_tasks_late_only_if_a_worker_waits_for_another_name(tmp_path):
+    with serve_webhook() as webhook, Stage(tmp_path / "server", webhook) as stage:
+        healthy, misspelled = Queue(stage, "orders"), Queue(stage, "refunds")
+        for _ in range(3):
+            orders(healthy)
+            orders(misspelled, paid="pakced")
+            stage.clock.advance(60)
+        orders(healthy)
+        orders(misspelled, paid="pakced")
+        late = {one["queue"]: one["late"] for one in stage.node.json("overview")["queues"]}
+    assert late["orders"] == ""
+    assert "wait in the state pakced, but its workers claim from" in late["refunds"]
+
+
+def test_backlog_names_the_paused_stage_whose_retry_holds_an_ordering_key(tmp_path):
+    with serve_webhook() as webhook, Stage(tmp_path / "server", webhook, OPTIONS) as stage:
+        q = Queue(stage, "orders")
+        q.set("--order-by", "account")
+        stage.node.submit(q.name, 1, currentState="paid", metadata={"account": "7"})
+        stage.node.call("FailTask", uuid=claim(q, "paid")[0]["uuid"], message="no boxes", retryAfter=5)
+        stage.node.run("queue", "pause", q.name, "--state", "paid", "--for", "1h")
+        orders(q, 1, paid=None)
+        stage.node.submit(q.name, 3, currentState="new", metadata={"account": "7"})
+        stage.clock.advance(5 * 60)
+        assert claim(q, "new") == []
+        assert any("in the stage new" in text and "the stage paid is paused" in text for text in open_incidents(stage))
 
 
 def test_metrics_describe_each_stage_of_a_pipeline(tmp_path):

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
+use super::intended_waits::IntendedWaits;
 use crate::queue::base::payloads::PayloadBudget;
-use crate::store::rows::{DEAD, Direction, TaskList};
+use crate::store::rows::{DEAD, Direction, Task, TaskList, is_custom_state};
 use crate::store::{StoreError, View};
 use crate::traces::context;
 
@@ -16,7 +17,7 @@ const MIN_SAMPLE_SIZE: usize = 20;
 /// The percentage of the sample that the largest group must reach.
 const MIN_SHARE_PERCENT: usize = 80;
 
-/// Returns the metadata key and value that most, but not all, of a queue's live tasks have.
+/// Returns the metadata key and value that most, but not all, of a queue's live tasks have. Resting tasks don't count.
 ///
 /// # Errors
 /// If the view can't be read.
@@ -26,6 +27,11 @@ pub fn find(view: &dyn View, queue: &str) -> Result<Option<(String, String)>, St
         let page = view.list_page(TaskList::Queue { queue }, None, direction, SAMPLE_SIZE)?;
         sample.extend(page.uuids);
     }
+    let intended = IntendedWaits::new(view);
+    let rests = |task: &Task| {
+        let state = &task.current_state;
+        is_custom_state(state) && !task.is_in_flight() && !intended.is_claimed(queue, state)
+    };
     let mut tasks = 0;
     let mut values: BTreeMap<(String, String), usize> = BTreeMap::new();
     let mut budget = PayloadBudget::for_read();
@@ -37,7 +43,7 @@ pub fn find(view: &dyn View, queue: &str) -> Result<Option<(String, String)>, St
         }
     {
         let task = view.live(uuid)?.inspect(|task| budget.charge(task));
-        let Some(task) = task.filter(|task| *task.current_state != *DEAD) else {
+        let Some(task) = task.filter(|task| *task.current_state != *DEAD && !rests(task)) else {
             continue;
         };
         tasks += 1;

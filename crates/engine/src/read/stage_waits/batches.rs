@@ -68,8 +68,11 @@ fn expected_wait_ns(runs: &[Run], default_period_ns: i64, now_ns: i64) -> Option
     let mut previous_ns = 0;
     let batches = runs.iter().filter_map(|run| {
         let period_ns = run.first.end_ns() - previous_ns;
+        // A task may arrive directly after a run. A longer gap may consist of runs that found no task.
+        let gap_ns = default_period_ns.min(run.first.begin_ns() - previous_ns);
         previous_ns = run.first.begin_ns();
-        Some(run.longest_wait_ns).filter(|it| (min_wait_ns..=period_ns).contains(it))
+        let is_batch = (min_wait_ns..=period_ns).contains(&run.longest_wait_ns);
+        is_batch.then_some(run.longest_wait_ns.max(gap_ns))
     });
     let mut waits: Vec<i64> = batches.collect();
     waits.sort_unstable();
@@ -78,11 +81,8 @@ fn expected_wait_ns(runs: &[Run], default_period_ns: i64, now_ns: i64) -> Option
     if waits.len() * 2 <= runs.len() || active.sum::<i64>() * 2 > observed_ns {
         return None;
     }
-    // A single run doesn't show the period.
-    let usual_ns = match waits[..] {
-        [only] => only.max(default_period_ns),
-        _ => waits[waits.len() / 2],
-    };
+    // Of two waits, the longer one may have been an outage.
+    let usual_ns = waits[(waits.len() - 1) / 2];
     Some(usual_ns + usual_ns / 4)
 }
 
@@ -104,6 +104,9 @@ mod tests {
         assert_eq!(expected_hours(&[(0, 9)], 20), Some(30));
         let nights = [(0, 9), (24, 24), (25, 12), (72, 47), (96, 24)];
         assert_eq!(expected_hours(&nights, 110), Some(30));
+        let evening_orders = [(0, 9), (24, 9), (48, 9)];
+        assert_eq!(expected_hours(&evening_orders, 60), Some(30));
+        assert_eq!(expected_hours(&[(0, 9), (72, 71)], 80), Some(30));
     }
 
     #[test]

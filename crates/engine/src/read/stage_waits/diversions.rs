@@ -1,13 +1,17 @@
 //! Finds tasks that go to a state without workers instead of to a stage that used to get them, as after a typo.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::history::QueueHistory;
 use crate::store::rows::Name;
-use crate::store::stats::Event;
+use crate::store::stats::{Event, Resolution};
 
 /// A change of destination is no coincidence if the earlier shares make it less likely than this.
 const MAX_CHANCE: f64 = 0.001;
+/// Each task of an established branch is another opportunity for a coincidence.
+const MAX_CHANCE_OF_BRANCH: f64 = 0.000_001;
+/// A deployment and its rollback can each send tasks to both states in two different hours.
+const MAX_MIXED_HOURS: usize = 4;
 /// The first tasks of a rare branch may be the last ones of the day.
 const MIN_TRIALS: u64 = 3;
 
@@ -46,6 +50,19 @@ impl<'a> QueueHistory<'a> {
             }
         }
         found
+    }
+
+    /// Whether a source routinely sends tasks both to `state` and to `stage`.
+    pub fn is_branch(&self, state: &str, stage: &str) -> bool {
+        self.sources().iter().any(|source| {
+            let [ours, theirs]: [BTreeSet<i64>; 2] = [state, stage].map(|to| {
+                let slots = source.iter().filter(|(_, sent)| sent.to.contains_key(to));
+                slots
+                    .map(|(end_ns, _)| (end_ns - 1) / Resolution::Hour.length_ns())
+                    .collect()
+            });
+            ours.intersection(&theirs).count() > MAX_MIXED_HOURS
+        })
     }
 
     fn sources(&self) -> Vec<Source<'a>> {
@@ -98,19 +115,21 @@ fn has_replaced(source: &Source, (state, stage): (&str, &str), last_ns: i64, cla
         }
     }
     // An established branch gets its tasks in bursts, so each slot counts once.
-    let trials = if to_state == 0 { tasks } else { slots };
+    let (trials, max_chance) = match to_state {
+        0 => (tasks, MAX_CHANCE),
+        _ => (slots, MAX_CHANCE_OF_BRANCH),
+    };
     let share_elsewhere = (total - to_stage + 1) as f64 / (total + 2) as f64;
     // Retries, or another source, may still occupy the stage's workers.
     claims * 2 < tasks
         && to_state < to_stage
         && trials >= MIN_TRIALS
-        && share_elsewhere.powf(trials as f64) < MAX_CHANCE
+        && share_elsewhere.powf(trials as f64) < max_chance
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::stats::Resolution;
 
     /// Each minute has the tasks that went to the stage, to the resting state, and elsewhere.
     fn is_diverted(minutes: &[[u64; 3]]) -> bool {
@@ -138,6 +157,7 @@ mod tests {
             [9, 0, 0],
             [0, 9, 0],
             [0, 9, 0],
+            [0, 9, 0],
             [0, 9, 0]
         ]));
     }
@@ -146,6 +166,8 @@ mod tests {
     fn branches_have_not_replaced_a_stage() {
         assert!(!is_diverted(&[[9000, 0, 0], [0, 2, 0]]));
         assert!(!is_diverted(&[[90, 10, 0], [9, 1, 0], [0, 50, 0]]));
+        let streak = [[95, 5, 0], [5, 0, 0], [0, 1, 0], [0, 1, 0], [0, 1, 0]];
+        assert!(!is_diverted(&streak));
         assert!(!is_diverted(&[[1, 0, 99], [0, 100, 0]]));
         assert!(!is_diverted(&[[20, 0, 0], [0, 20, 0], [1, 20, 0]]));
     }

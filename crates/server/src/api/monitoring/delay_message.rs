@@ -15,6 +15,7 @@ use crate::read::blocking_limits::{self, BlockingLimit};
 use crate::read::delay_analysis::LATE_AFTER_NS;
 use crate::read::intended_waits::IntendedWaits;
 use crate::read::overview::QueueSummary;
+use crate::read::stage_waits::Intent;
 use crate::store::rows::{Name, group_key};
 use crate::store::{StoreError, View};
 
@@ -49,8 +50,8 @@ pub struct Blockers {
     moved_by_timeout: Option<(Name, Name)>,
     unintended_since_ns: Option<i64>,
     stages: Vec<LateStage>,
-    /// Whether it is a pipeline from which workers have ever claimed.
-    has_claims: bool,
+    /// The states from which workers have ever claimed, if it is a pipeline.
+    claimed_states: Vec<String>,
 }
 
 impl Blockers {
@@ -73,7 +74,10 @@ impl Blockers {
                 true => intended.longest_other(name, &queue.waiting_states)?,
                 false => stages.iter().find(|it| it.counts).map(|it| it.since_ns),
             },
-            has_claims: !stages.is_empty() && intended.claimed_states(name).next().is_some(),
+            claimed_states: match stages.is_empty() {
+                true => Vec::new(),
+                false => intended.claimed_states(name).map(str::to_owned).collect(),
+            },
             stages,
             moved_by_timeout: intended.moved_by_timeout(name, &queue.waiting_states)?,
             holds: view.controls().holds().count(name),
@@ -95,6 +99,31 @@ impl Blockers {
     fn exempt_tasks(&self) -> u64 {
         let exempt = self.stages.iter().filter(|stage| !stage.counts);
         exempt.map(|stage| stage.tasks).sum()
+    }
+
+    /// Whether its tasks only rest after their last stage. A worker whose state has never had a task suggests a typo instead.
+    fn is_at_rest(&self, workers: Option<&QueueWorkers>) -> bool {
+        let rests = |stage: &LateStage| stage.intent == Some(Intent::Resting) && !stage.counts;
+        let mut awaited = workers.into_iter().flat_map(|it| &it.states);
+        !self.claimed_states.is_empty()
+            && self.stages.iter().all(rests)
+            && self.functions.is_empty()
+            && self.moved_by_timeout.is_none()
+            && awaited.all(|state| self.claimed_states.contains(state))
+    }
+
+    /// A task that awaits its retry keeps its ordering key, so the pause of its stage can block the others.
+    fn describe_paused_holder(&self, queue: &QueueSummary) -> Option<String> {
+        queue
+            .settings
+            .as_ref()
+            .filter(|it| !it.order_by.is_empty())?;
+        let mut stages = self.stages.iter();
+        let paused = stages.find(|it| it.is_claimed && it.intent == Some(Intent::Paused))?;
+        Some(format!(
+            "the stage {} is paused, and tasks that await a retry there keep their ordering keys",
+            paused.state
+        ))
     }
 
     fn describe_functions(&self) -> String {
@@ -142,6 +171,12 @@ impl DelayContext<'_> {
         let Some((since_ns, analysis)) = &queue.late else {
             return Delay::default();
         };
+        if blockers.is_at_rest(self.roster.queues.get(&*queue.name)) {
+            return Delay {
+                stages: blockers.stages,
+                ..Delay::default()
+            };
+        }
         let waiting = queue.tasks.waiting.saturating_sub(blockers.exempt_tasks());
         let is_function_paused = blockers.paused_function_tasks() >= waiting.max(1);
         let mut facts = vec![blockers.describe_functions()];
@@ -199,7 +234,8 @@ impl DelayContext<'_> {
             facts.push(format!("keys or limits are held by {handlers}"));
         }
         let is_limited = facts.iter().any(|fact| !fact.is_empty());
-        let has_never_run = !blockers.has_claims && !self.roster.queues.contains_key(&*queue.name);
+        let has_never_run =
+            blockers.claimed_states.is_empty() && !self.roster.queues.contains_key(&*queue.name);
         if blockers.stages.is_empty() || has_never_run {
             let is_unexplained = !is_limited && blockers.paused_function_tasks() == 0;
             facts.push(self.describe_workers(queue, is_unexplained));
@@ -213,6 +249,11 @@ impl DelayContext<'_> {
                 now_ns: self.now_ns,
             };
             facts.extend(message.describe(&late.collect::<Vec<_>>()));
+            facts.extend(
+                blockers
+                    .describe_paused_holder(queue)
+                    .filter(|_| has_backlog),
+            );
         }
         facts.push(describe_limits(queue));
         facts

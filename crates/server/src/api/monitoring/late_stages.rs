@@ -119,12 +119,13 @@ fn diversions(
     let served = states(&|it| roster.is_attended(queue, &it.state));
     let mut found = history.diversions(&resting, &served);
     // A fixed deployment doesn't bring back the stranded tasks, so their incident lasts until they are moved.
-    let reported = stored.iter().filter(|one| {
-        one.kind == "late" && one.is_open() && !one.is_minor && one.queues == [queue]
-    });
+    let reported = stored
+        .iter()
+        .filter(|one| one.kind == "late" && one.is_open() && one.queues == [queue]);
     for pair in reported.flat_map(|one| one.state.affected.chunks_exact(2)) {
         let is_served = served.iter().any(|it| ***it == *pair[1]) || !roster.is_complete();
-        if is_served && resting.iter().any(|it| ***it == *pair[0]) {
+        let is_resting = resting.iter().any(|it| ***it == *pair[0]);
+        if is_served && is_resting && !history.is_branch(&pair[0], &pair[1]) {
             found.insert(pair[0].as_str().into(), pair[1].as_str().into());
         }
     }
