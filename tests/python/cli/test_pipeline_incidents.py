@@ -113,11 +113,6 @@ def misspelled_state_until_its_tasks_are_moved(q, minute):
     orders(q, paid="pakced" if 2 <= minute < 7 else "packed")
 
 
-@bad(Want(4, 7, "pakced instead of packed"))
-def misspelled_state_is_rolled_back_before_the_first_message(q, minute):
-    orders(q, paid="pakced" if 2 <= minute < 4 else "packed")
-
-
 @bad(Want(5, 7, "nwe instead of new"))
 def producer_misspells_the_first_state(q, minute):
     q.submit(3, currentState="new" if minute < 2 else "nwe")
@@ -214,6 +209,14 @@ def test_one_claim_after_a_long_outage_does_not_make_a_stage_periodic(tmp_path):
         stage.clock.advance(5 * 60)
         orders(q, paid=None)
         assert any("stage paid" in text for text in open_incidents(stage))
+
+
+def test_typo_that_is_reverted_within_the_acceptable_wait_is_still_reported(tmp_path):
+    def deployments(q, minute):
+        orders(q, paid="pakced" if 2 <= minute < 5 else "packed")
+
+    with serve_webhook() as webhook, Stage(tmp_path / "server", webhook, ("--acceptable-wait", "5m")) as stage:
+        assert any("pakced instead of packed" in line for _, line in stage.play([deployments], 10))
 
 
 def test_incident_of_an_established_branch_ends_when_the_stage_gets_tasks_again(tmp_path):
