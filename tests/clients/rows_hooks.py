@@ -59,7 +59,8 @@ def row_101_a_hook_may_use_the_grace_period(trial: Trial) -> None:
     worker, uuid = stopped_in_on_dead(trial, grace_s=600)
     time.sleep(LONG_CLEANUP_S)
     assert worker.process.poll() is None
-    worker.do("go")
+    # The worker may exit before its adapter has answered.
+    worker.begin("go")
     worker.wait("left", uuid)
     assert worker.ended() == 0
 
