@@ -79,7 +79,7 @@ impl Endpoint {
             keys: load("--secret-file", settings.secret_file, SigningKeys::parse)?,
             timeout: settings.timeout,
             retry_on: settings.retry_on,
-            pool: Pool::new(settings.url.absolute.clone(), settings.uses_proxy)?,
+            pool: Pool::new(settings.url.absolute.clone(), settings.uses_proxy, None)?,
             url: settings.url,
         })
     }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use corndogs_clock::{background, clock};
 use corndogs_console::rpc_error::format_error_chain;
-use corndogs_net::tls::crypto_provider;
+use corndogs_net::reload::NamedFile;
+use corndogs_net::tls::{config_with_ca, crypto_provider};
 use http_body_util::Full;
 use hyper::Uri;
 use hyper::client::conn::http1::{self, SendRequest};
@@ -57,7 +58,8 @@ pub struct Pool {
 }
 
 impl Pool {
-    pub fn new(url: Uri, uses_proxy: bool) -> Result<Self, String> {
+    /// With `ca`, only its certificates are trusted instead of the system's.
+    pub fn new(url: Uri, uses_proxy: bool, ca: Option<&NamedFile>) -> Result<Self, String> {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -65,11 +67,19 @@ impl Pool {
         // The connector divides this among the host's addresses.
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         let connector = if url.scheme_str() == Some("https") {
-            let builder = HttpsConnectorBuilder::new()
-                .with_provider_and_native_roots(crypto_provider())
-                .map_err(|error| {
-                    format!("cannot load CA certificates: {error}; set SSL_CERT_FILE to a PEM file")
-                })?;
+            let builder = HttpsConnectorBuilder::new();
+            let builder = match ca {
+                Some(ca) => {
+                    builder.with_tls_config(config_with_ca(ca).map_err(|error| error.to_string())?)
+                }
+                None => builder
+                    .with_provider_and_native_roots(crypto_provider())
+                    .map_err(|error| {
+                        format!(
+                            "cannot load CA certificates: {error}; set SSL_CERT_FILE to a PEM file"
+                        )
+                    })?,
+            };
             let builder = builder.https_only().enable_http1();
             match uses_proxy
                 .then(|| tunnel(&url, &tcp))

@@ -1,6 +1,7 @@
 //! The endpoint's URL.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 
 use hyper::Uri;
@@ -46,6 +47,26 @@ impl FromStr for EndpointUrl {
             target: target.parse().map_err(|_| expected())?,
             absolute,
         })
+    }
+}
+
+impl EndpointUrl {
+    /// Whether the scheme is `https`.
+    pub fn uses_tls(&self) -> bool {
+        self.absolute.scheme_str() == Some("https")
+    }
+
+    /// Whether the host is `localhost` or a loopback address.
+    pub fn is_loopback(&self) -> bool {
+        let host = self.absolute.host().unwrap_or_default();
+        let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
+    }
+
+    /// Whether the scheme, host and port are written alike.
+    pub fn has_origin_of(&self, other: &Self) -> bool {
+        self.uses_tls() == other.uses_tls()
+            && self.absolute.authority() == other.absolute.authority()
     }
 }
 

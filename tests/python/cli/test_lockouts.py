@@ -114,3 +114,14 @@ def test_denials_on_two_followers_are_one_incident(tmp_path, clock):
             assert [one["subject"] for one in history(nodes[0])] == ["shop"]
         finally:
             cluster.stop()
+
+
+@pytest.mark.slow
+def test_worker_that_returns_with_a_mistyped_token_is_reported(stage, tmp_path):
+    (tmp_path / "token").write_text("old")
+    command = [BINARY, "work", "-q", "mail", *stage.node.address, "--token-file", tmp_path / "token", "--", "true"]
+    with subprocess.Popen(command, env=environment()) as worker:
+        until(lambda: not stage.node.call("ListTasks", filter={"queue": "mail"}).get("tasks"))
+        worker.terminate()
+    [line] = call_for(stage, 3, "mistyped", "GetNextTask")
+    assert "GetNextTask calls of shop are being rejected: unknown token" in line

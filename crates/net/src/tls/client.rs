@@ -100,6 +100,20 @@ impl ClientTls {
     }
 }
 
+/// The configuration of an HTTPS client that trusts only the CAs in this file. Blocks.
+///
+/// # Errors
+/// If the file can't be used.
+pub fn config_with_ca(ca: &NamedFile) -> Result<ClientConfig, FileError> {
+    let files = ClientFiles {
+        ca: ca.clone(),
+        identity: None,
+    };
+    let mut config = build_config(&files, &[ca.read()?])?;
+    config.alpn_protocols.clear();
+    Ok(config)
+}
+
 fn build_config(files: &ClientFiles, contents: &[Vec<u8>]) -> Result<ClientConfig, FileError> {
     let unusable =
         |reason: &dyn std::fmt::Display| FileError::invalid(&files.ca, reason.to_string());

@@ -22,7 +22,7 @@ mod stream;
 mod tests;
 mod x509;
 
-pub use client::ClientTls;
+pub use client::{ClientTls, config_with_ca};
 pub use connector::Connector;
 pub use database::{DatabaseTlsFiles, TlsVersions, VerifyMode};
 pub use files::{ClientFiles, NodeFiles, PeerFiles, ServerFiles};

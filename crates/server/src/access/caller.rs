@@ -1,5 +1,6 @@
 //! The identity and permissions of a caller.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::caller_limits::CallerLimits;
@@ -17,6 +18,8 @@ pub struct Caller {
     /// The subject of its JWT.
     subject: Option<String>,
     grants: Vec<Grant>,
+    /// The callers whose roles it combines; empty unless its JWT matches several.
+    parts: Vec<Arc<Caller>>,
     /// Its resource limits on a node.
     pub limits: CallerLimits,
     /// When its credential expires, on the monotonic clock.
@@ -35,6 +38,7 @@ impl Caller {
             name,
             subject: None,
             grants,
+            parts: Vec::new(),
             limits,
             expires_at: None,
             is_unrestricted: false,
@@ -64,13 +68,26 @@ impl Caller {
         )
     }
 
-    /// A copy of this caller with the subject and expiry time of a JWT.
-    pub(super) fn with_claims(&self, claims: &Claims) -> Self {
-        Self {
-            subject: Some(claims.subject().to_owned()),
-            expires_at: Some(claims.expires_at),
-            ..self.clone()
+    /// The bearer of a JWT that matches these callers. It has all their roles, and the first one's limits. Its name
+    /// lists them all, so that only bearers with the same roles share idempotency keys and worker sessions.
+    pub(super) fn for_jwt(matching: Vec<Arc<Self>>, claims: &Claims) -> Option<Self> {
+        let mut caller = Self::clone(matching.first()?);
+        if matching.len() > 1 {
+            let names: Vec<_> = matching.iter().filter_map(|part| part.name()).collect();
+            let grants = matching.iter().flat_map(|part| part.grants.clone());
+            caller = Self::new(Ok(names.join(" + ")), grants.collect(), caller.limits);
+            caller.parts = matching;
         }
+        caller.subject = Some(claims.subject().to_owned());
+        caller.expires_at = Some(claims.expires_at);
+        Some(caller)
+    }
+
+    /// The name under which the access file grants it one of the roles on all queues.
+    pub fn name_with_role(&self, any_of: &[Role]) -> Option<&str> {
+        let mut parts = self.parts.iter();
+        let part = parts.find(|part| part.has_role(any_of, RoleScope::AllQueues));
+        part.map_or(self, Arc::as_ref).name()
     }
 
     /// Its name in the access file; `None` for an anonymous caller.

@@ -9,7 +9,7 @@ use super::caller::Caller;
 use super::caller_limits::CallerUsage;
 use super::error::AccessDenied;
 use super::rules::AccessRules;
-use super::token;
+use super::{jwt, token};
 
 /// The client of a connection. The caller of its last call is cached, because a client presents the same credential
 /// repeatedly.
@@ -55,9 +55,18 @@ pub struct ResolvedCaller {
     /// Its current resource usage.
     pub account: Arc<CallerUsage>,
     /// The fingerprint of its credential, if it presented one.
-    pub fingerprint: Option<u64>,
+    pub fingerprint: Option<Fingerprint>,
     /// The credential that it presented, and the rules that it was checked against.
     pub(super) proof: Arc<(Option<Vec<u8>>, Arc<AccessRules>)>,
+}
+
+/// Identifies a token or certificate without revealing it.
+#[derive(Clone, Copy)]
+pub struct Fingerprint {
+    /// The hash of the credential.
+    pub exact: u64,
+    /// For a JWT, the hash of the issuer and subject that it names, whether or not it is valid.
+    pub identity: Option<u64>,
 }
 
 impl ClientInfo {
@@ -78,12 +87,20 @@ impl ClientInfo {
     }
 
     /// Identifies a call's token or else its certificate, without revealing it.
-    pub fn fingerprint(&self, authorization: Option<&[u8]>) -> Option<u64> {
-        let credential = authorization.or(self.names.first().map(String::as_bytes))?;
-        token::digest(credential)
-            .first_chunk()
-            .copied()
-            .map(u64::from_le_bytes)
+    pub fn fingerprint(&self, authorization: Option<&[u8]>) -> Option<Fingerprint> {
+        let hash = |bytes: &[u8]| {
+            token::digest(bytes)
+                .first_chunk()
+                .copied()
+                .map(u64::from_le_bytes)
+        };
+        let identity = authorization
+            .and_then(jwt::from_header)
+            .and_then(jwt::claimed_identity);
+        Some(Fingerprint {
+            exact: hash(authorization.or(self.names.first().map(String::as_bytes))?)?,
+            identity: identity.and_then(|identity| hash(identity.as_bytes())),
+        })
     }
 
     /// A client on this machine, without a certificate.

@@ -25,6 +25,12 @@ pub enum AccessDenied {
         /// The reason.
         why: &'static str,
     },
+    /// The node may lack the JWT's key only because it could not download the issuer's keys yet. Released clients match
+    /// "nothing was done".
+    #[error(
+        "the signing keys of the JWT issuer are unavailable on this node, or don't include this JWT's key yet; nothing was done"
+    )]
+    KeysUnavailable,
     /// The JWT is valid, but its claims match no caller in the access file.
     #[error("permission denied: no caller in the access file matches the JWT claims of {subject}")]
     UnknownSubject {

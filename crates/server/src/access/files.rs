@@ -3,11 +3,15 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::jwt::IssuerKeys;
+use super::discovery::{Discovery, KeySource};
+use super::issuer_entry::KeysEntry;
+use super::jwt::Keys;
+use super::keys::IssuerKeys;
 use super::rules::AccessRules;
 use super::rules_file;
 use super::token::{self, Digest};
 use crate::reload::{FileError, IncludedFiles, NamedFile, Reloadable};
+use crate::tls::check_certificate_file;
 
 const ISSUER_KEYS: &str = "JWT issuer keys";
 
@@ -48,16 +52,63 @@ pub fn load_rules(
     included: &IncludedFiles,
     missing: MissingFiles,
 ) -> Result<AccessRules, String> {
+    load_rules_with(access, text, included, missing, &Discovery::default())
+}
+
+/// Like [`load_rules`], but issuers share their discovered keys with earlier versions of the rules.
+pub(super) fn load_rules_with(
+    access: &NamedFile,
+    text: &[u8],
+    included: &IncludedFiles,
+    missing: MissingFiles,
+    discovery: &Discovery,
+) -> Result<AccessRules, String> {
     let text = std::str::from_utf8(text).map_err(|error| error.to_string())?;
-    let keys = |name: &str| match missing.apply(load_issuer_keys(access, name))? {
+    let key_file = |name: &str| match missing.apply(load_issuer_keys(access, name))? {
         Some(keys) => Ok(keys),
         None => Reloadable::load(ISSUER_KEYS, Vec::new(), |_| Ok(IssuerKeys::default())),
+    };
+    let named = |setting: &str, name: Option<&str>| {
+        name.map(|name| NamedFile {
+            origin: setting.to_owned(),
+            path: directory_of(access).join(name),
+        })
+    };
+    let keys = |entry: KeysEntry| match entry {
+        KeysEntry::File(name) => key_file(name)
+            .map(Keys::File)
+            .map_err(|error| error.to_string()),
+        KeysEntry::Discovered {
+            issuer,
+            keys_url,
+            ca,
+            token_file,
+        } => {
+            let source = KeySource {
+                issuer: issuer.to_owned(),
+                keys_url: keys_url.map(str::to_owned),
+                ca: named("ca", ca),
+                token_file: named("token_file", token_file),
+            };
+            check_source(&source, missing).map_err(|why| format!("issuer {issuer:?}: {why}"))?;
+            Ok(Keys::Discovered(discovery.keys_of(source)))
+        }
     };
     let tokens = |name: &str| {
         let loaded = missing.apply(load_tokens(access, name, included));
         loaded.map(Option::unwrap_or_default)
     };
     rules_file::parse(text, &keys, &tokens)
+}
+
+fn check_source(source: &KeySource, missing: MissingFiles) -> Result<(), String> {
+    source.first_url()?;
+    let ca = source.ca.iter().map(check_certificate_file);
+    let token = source.token_file.iter().map(|file| file.read().map(drop));
+    let mut checks = ca
+        .chain(token)
+        .map(|checked| missing.apply(checked).map(drop));
+    checks.try_for_each(|checked| checked.map_err(|error| error.to_string()))
 }
 
 fn directory_of(access: &NamedFile) -> &Path {

@@ -2,8 +2,11 @@
 
 use std::path::PathBuf;
 
+use super::issuer_entry::KeysEntry;
+use super::jwt::Keys;
+use super::keys::IssuerKeys;
 use super::{AccessRules, ClientInfo, Role, RoleScope, rules_file, token};
-use crate::reload::{FileError, NamedFile};
+use crate::reload::{FileError, NamedFile, Reloadable};
 use corndogs_fuzzing::fuzz_target;
 
 fuzz_target!(
@@ -17,12 +20,9 @@ fn run(bytes: &[u8]) {
         None => (&[][..], bytes),
     };
     let text = String::from_utf8_lossy(text);
-    let none = |name: &str| {
-        let file = NamedFile {
-            origin: "keys".into(),
-            path: PathBuf::from(name),
-        };
-        Err(FileError::invalid(&file, "there are no other files"))
+    let no_keys = |_: KeysEntry| {
+        let keys = Reloadable::load("keys", Vec::new(), |_| Ok(IssuerKeys::default()));
+        Ok(Keys::File(keys.unwrap()))
     };
     // Each token file contains its own name.
     let tokens = |name: &str| {
@@ -32,7 +32,7 @@ fn run(bytes: &[u8]) {
         };
         token::parse_file(name.as_bytes()).map_err(|reason| FileError::invalid(&file, reason))
     };
-    let rules: AccessRules = match rules_file::parse(&text, &none, &tokens) {
+    let rules: AccessRules = match rules_file::parse(&text, &no_keys, &tokens) {
         Ok(rules) => rules,
         Err(reason) => return assert!(!reason.is_empty()),
     };
@@ -62,5 +62,10 @@ fn seeds() -> Vec<Vec<u8>> {
     let anybody =
         format!("{rules}[anybody]\nmay = [{{ roles = [\"admin\"], queues = [\"*\"] }}]\n");
     let with_files = format!("{rules}token_files = [\"m\", \"n\"]\n");
-    [rules, anybody, with_files].map(String::into_bytes).into()
+    // The JWT has {"alg":"EdDSA"} and {"iss":"i"}.
+    let with_issuer = "Bearer eyJhbGciOiJFZERTQSJ9.eyJpc3MiOiJpIn0.AA\0[[issuer]]\nname = \"i\"\naudience = [\"a\"]\ndiscover = true\n\
+        [[caller]]\nname = \"m\"\nclaims = [{ iss = \"i\", a.b = true }]\nmay = [{ roles = [\"work\"], queues = [\"*\"] }]\n";
+    [rules, anybody, with_files, with_issuer.to_owned()]
+        .map(String::into_bytes)
+        .into()
 }

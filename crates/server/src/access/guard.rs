@@ -1,7 +1,7 @@
 //! The current access rules, and the resource usage of the callers.
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,9 +10,11 @@ use tokio::sync::watch;
 
 use super::caller_limits::{UsageKey, UsageRegistry};
 use super::client_info::{ClientInfo, ResolvedCaller};
+use super::discovery::Discovery;
 use super::error::AccessDenied;
-use super::files::{MissingFiles, load_rules};
-use super::jwt::IssuerKeys;
+use super::files::{MissingFiles, load_rules_with};
+use super::jwt::{self, Issuer};
+use super::keys::IssuerKeys;
 use super::rules::AccessRules;
 use crate::background;
 use crate::clock;
@@ -28,6 +30,8 @@ pub struct AccessGuard {
     accounts: Arc<UsageRegistry>,
     /// Each file, and whether its last reload failed.
     failures: Arc<Mutex<BTreeMap<PathBuf, bool>>>,
+    /// Where discovered keys are stored, once discovery has started.
+    state_dir: Arc<OnceLock<PathBuf>>,
 }
 
 impl AccessGuard {
@@ -46,6 +50,7 @@ impl AccessGuard {
     /// # Errors
     /// If the file is unreadable or invalid.
     pub fn load(named: NamedFile, is_new: bool) -> Result<Self, FileError> {
+        let discovery = Discovery::default();
         let blamed = named.clone();
         let known_doubts = OnceLock::new();
         if is_new {
@@ -54,7 +59,7 @@ impl AccessGuard {
         }
         let make = move |contents: &[Vec<u8>], included: &IncludedFiles| {
             let text = contents.first().map_or(&[][..], Vec::as_slice);
-            let read = load_rules(&blamed, text, included, MissingFiles::Reject);
+            let read = load_rules_with(&blamed, text, included, MissingFiles::Reject, &discovery);
             let read = read.map_err(|reason| FileError::invalid(&blamed, reason))?;
             let known = known_doubts.get_or_init(|| read.doubts.clone());
             for doubt in &read.doubts {
@@ -66,14 +71,29 @@ impl AccessGuard {
                     blamed.path.display()
                 );
             }
+            for entry in &read.ignored {
+                tracing::warn!("{}: {entry}", blamed.path.display());
+            }
             Ok(read)
         };
         let file = Reloadable::load_with_includes("access rules", vec![named], make)?;
         record_reload_failures(&file, &mut BTreeMap::new());
         let (tell, rules) = watch::channel(file.cached());
         let guard = Self::from_receiver(rules);
-        background::spawn(watch_rules(file, tell, guard.failures.clone()));
+        background::spawn(watch_rules(
+            file,
+            tell,
+            guard.failures.clone(),
+            guard.state_dir.clone(),
+        ));
         Ok(guard)
+    }
+
+    /// Starts to download the keys of issuers with `discover`. The directory must already belong to the node, because
+    /// a restore takes any file in it for existing data.
+    pub async fn start_discovery(&self, state_dir: &Path) {
+        let rules = self.rules.borrow().clone();
+        start_discovery(&rules, self.state_dir.get_or_init(|| state_dir.to_owned())).await;
     }
 
     /// The files whose latest contents are invalid.
@@ -83,11 +103,21 @@ impl AccessGuard {
         invalid.map(|(path, _)| path.clone()).collect()
     }
 
+    /// Describes the first issuer whose keys have failed to download for too long.
+    pub fn issuer_problem(&self) -> Option<String> {
+        let rules = self.rules.borrow();
+        rules
+            .issuers
+            .iter()
+            .find_map(|issuer| issuer.discovered()?.problem())
+    }
+
     fn from_receiver(rules: watch::Receiver<Arc<AccessRules>>) -> Self {
         Self {
             rules,
             accounts: Arc::default(),
             failures: Arc::default(),
+            state_dir: Arc::default(),
         }
     }
 
@@ -125,6 +155,38 @@ impl AccessGuard {
         Ok(found)
     }
 
+    /// Like [`Self::authenticate`], but waits briefly if the key of a JWT may be about to arrive.
+    ///
+    /// # Errors
+    /// As [`Self::authenticate`].
+    pub async fn authenticate_new_call(
+        &self,
+        visitor: &ClientInfo,
+        authorization: Option<&[u8]>,
+    ) -> Result<ResolvedCaller, AccessDenied> {
+        match self.authenticate(visitor, authorization) {
+            Err(denied) if jwt::is_missing_key(&denied) => {
+                // Boxed, because its timer would enlarge the future of every call.
+                match Box::pin(self.wait_for_keys(authorization)).await {
+                    true => self.authenticate(visitor, authorization),
+                    false => Err(denied),
+                }
+            }
+            result => result,
+        }
+    }
+
+    /// Returns whether a download of the issuer's keys has ended.
+    async fn wait_for_keys(&self, authorization: Option<&[u8]>) -> bool {
+        let rules = self.rules.borrow().clone();
+        let token = authorization.and_then(jwt::from_header);
+        let issuer = token.and_then(|token| jwt::claimed_issuer(token, &rules.issuers));
+        match issuer.and_then(Issuer::discovered) {
+            Some(keys) => keys.wait_for_download().await,
+            None => false,
+        }
+    }
+
     /// Whether the named caller is still allowed to submit tasks to a queue.
     pub fn may_submit(&self, name: &str, queue: &str) -> bool {
         self.rules.borrow().may_submit(name, queue)
@@ -145,23 +207,58 @@ async fn watch_rules(
     file: Arc<Reloadable<AccessRules>>,
     tell: watch::Sender<Arc<AccessRules>>,
     failures: Arc<Mutex<BTreeMap<PathBuf, bool>>>,
+    state_dir: Arc<OnceLock<PathBuf>>,
 ) {
     let keys = async |rules: &AccessRules| {
-        let all = rules.issuers.iter().map(|issuer| issuer.keys.current());
-        futures::future::join_all(all).await
+        let files = rules.issuers.iter().filter_map(Issuer::key_file);
+        futures::future::join_all(files.map(Reloadable::current)).await;
+        rules
+            .issuers
+            .iter()
+            .map(Issuer::current_keys)
+            .collect::<Vec<_>>()
     };
+    let mut reported = BTreeSet::new();
     let mut read = file.cached();
     let mut read_keys = keys(&read).await;
     while !tell.is_closed() {
         record_reload_failures(&file, &mut failures.lock());
         tokio::time::sleep(RELOAD_INTERVAL).await;
         let newest = file.current().await;
+        if let Some(state_dir) = state_dir.get() {
+            start_discovery(&newest, state_dir).await;
+        }
+        record_issuer_problems(&newest, &mut reported);
         let newest_keys = keys(&newest).await;
         if !Arc::ptr_eq(&read, &newest) || !are_same_keys(&read_keys, &newest_keys) {
             // Publish a copy, because versions of the rules are compared by pointer.
             tell.send_replace(Arc::new(AccessRules::clone(&newest)));
             (read, read_keys) = (newest, newest_keys);
         }
+    }
+}
+
+async fn start_discovery(rules: &AccessRules, state_dir: &Path) {
+    for keys in rules.issuers.iter().filter_map(Issuer::discovered) {
+        keys.start(state_dir).await;
+    }
+}
+
+/// `reported` has the issuers that have a series, which is reset to 0 if the issuer is removed.
+fn record_issuer_problems(rules: &AccessRules, reported: &mut BTreeSet<String>) {
+    let discovered = |issuer: &&Issuer| issuer.discovered().is_some();
+    reported.extend(
+        rules
+            .issuers
+            .iter()
+            .filter(discovered)
+            .map(|issuer| issuer.name.clone()),
+    );
+    for name in &*reported {
+        let issuer = rules.issuers.iter().find(|issuer| issuer.name == *name);
+        let problem = issuer.and_then(|issuer| issuer.discovered()?.problem());
+        ::metrics::gauge!("corndogs_issuer_keys_stale", "issuer" => name.clone())
+            .set(f64::from(u8::from(problem.is_some())));
     }
 }
 
@@ -173,7 +270,8 @@ fn record_reload_failures(file: &Reloadable<AccessRules>, failures: &mut BTreeMa
     let keys = rules
         .issuers
         .iter()
-        .flat_map(|issuer| issuer.keys.reload_failures());
+        .filter_map(Issuer::key_file)
+        .flat_map(|file| file.reload_failures());
     for (path, failed) in keys.chain(file.reload_failures()) {
         *failures.entry(path).or_default() |= failed;
     }
@@ -184,10 +282,7 @@ fn record_reload_failures(file: &Reloadable<AccessRules>, failures: &mut BTreeMa
     }
 }
 
-fn are_same_keys(some: &[Arc<IssuerKeys>], others: &[Arc<IssuerKeys>]) -> bool {
-    some.len() == others.len()
-        && some
-            .iter()
-            .zip(others)
-            .all(|(one, other)| Arc::ptr_eq(one, other))
+fn are_same_keys(some: &[Option<Arc<IssuerKeys>>], others: &[Option<Arc<IssuerKeys>>]) -> bool {
+    let address = |keys: &Option<Arc<IssuerKeys>>| keys.as_ref().map(Arc::as_ptr);
+    some.iter().map(address).eq(others.iter().map(address))
 }

@@ -6,81 +6,67 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
-use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
-use serde::Deserialize;
+use jsonwebtoken::{Header, Validation, decode, decode_header};
 use serde_json::{Map, Value};
 
+use super::discovery::DiscoveredKeys;
 use super::error::AccessDenied;
+use super::keys::IssuerKeys;
+use super::token;
 use crate::clock;
-use crate::reload::{BYTE_ORDER_MARK, Reloadable};
+use crate::reload::Reloadable;
 
 /// The tolerated skew of the issuer's clock, in seconds.
 const CLOCK_SKEW_S: u64 = 10;
+const UNKNOWN_KEY: &str = "its signature does not match any of the issuer's keys";
+/// Providers sign these with the same keys and audience as ID tokens, but they are not credentials (RFC 8725, 3.11).
+const EVENT_TYPES: [&str; 2] = ["logout+jwt", "secevent+jwt"];
 
 /// A trusted token issuer.
 #[derive(Clone)]
 pub struct Issuer {
     /// The claim `iss`.
     pub name: String,
-    /// A value that the `aud` claim must contain, so that tokens issued for other services are rejected.
-    pub audience: String,
+    /// The `aud` claim must contain one of these values, so that tokens issued for other services are rejected.
+    pub audiences: Vec<String>,
     /// Its public keys.
-    pub keys: Arc<Reloadable<IssuerKeys>>,
+    pub keys: Keys,
+    /// Whether a JWT has the roles of all matching callers, instead of the first.
+    pub combines_roles: bool,
 }
 
-/// An issuer's public keys.
-#[derive(Default)]
-pub struct IssuerKeys(Vec<IssuerKey>);
-
-struct IssuerKey {
-    id: Option<String>,
-    /// The only algorithm that the key may be used with; `None` if the set doesn't specify one.
-    algorithm: Option<Algorithm>,
-    key: DecodingKey,
+/// Where an issuer's keys come from.
+#[derive(Clone)]
+pub enum Keys {
+    /// A file that the operator maintains.
+    File(Arc<Reloadable<IssuerKeys>>),
+    /// The issuer itself.
+    Discovered(Arc<DiscoveredKeys>),
 }
 
-impl IssuerKeys {
-    /// Parses a JWK set (RFC 7517). Keys other than RSA, EC and Ed25519 are skipped, in particular symmetric ones.
-    ///
-    /// # Errors
-    /// If the set contains no usable key.
-    pub fn parse(text: &[u8]) -> Result<Self, String> {
-        let wrong = "must be a JWK set ({\"keys\": […]}) with RSA, EC or Ed25519 keys";
-        let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
-        let set: Value =
-            serde_json::from_slice(text).map_err(|error| format!("{wrong}: {error}"))?;
-        let listed = set.get("keys").and_then(Value::as_array);
-        let keys = listed.into_iter().flatten().filter_map(IssuerKey::from_jwk);
-        let keys: Vec<IssuerKey> = keys.collect();
-        match keys.is_empty() {
-            true => Err(wrong.to_owned()),
-            false => Ok(Self(keys)),
+impl Issuer {
+    /// Its usable keys.
+    pub fn current_keys(&self) -> Option<Arc<IssuerKeys>> {
+        match &self.keys {
+            Keys::File(file) => Some(file.cached()),
+            Keys::Discovered(keys) => keys.current(),
         }
     }
-}
 
-impl IssuerKey {
-    fn from_jwk(value: &Value) -> Option<Self> {
-        let jwk = Jwk::deserialize(value).ok()?;
-        let is_secret = matches!(jwk.algorithm, AlgorithmParameters::OctetKey(_));
-        let encrypts = jwk.common.public_key_use == Some(PublicKeyUse::Encryption);
-        let algorithm = value.get("alg").and_then(Value::as_str);
-        let algorithm = algorithm.map(str::parse).transpose().ok()?;
-        let key = DecodingKey::from_jwk(&jwk).ok()?;
-        (!is_secret && !encrypts).then_some(Self {
-            id: jwk.common.key_id,
-            algorithm,
-            key,
-        })
+    /// The file with its keys, if it has one.
+    pub fn key_file(&self) -> Option<&Arc<Reloadable<IssuerKeys>>> {
+        match &self.keys {
+            Keys::File(file) => Some(file),
+            Keys::Discovered(_) => None,
+        }
     }
 
-    fn may_have_signed(&self, id: Option<&str>, algorithm: Algorithm) -> bool {
-        let has_id = match (&self.id, id) {
-            (Some(own), Some(id)) => own == id,
-            _ => true,
-        };
-        has_id && self.algorithm.is_none_or(|own| own == algorithm)
+    /// Its keys, if they are discovered.
+    pub fn discovered(&self) -> Option<&Arc<DiscoveredKeys>> {
+        match &self.keys {
+            Keys::File(_) => None,
+            Keys::Discovered(keys) => Some(keys),
+        }
     }
 }
 
@@ -102,7 +88,7 @@ impl Claims {
             }
             _ => false,
         };
-        match self.values.get(claim) {
+        match find_claim(&self.values, claim) {
             Some(Value::Array(values)) => values.iter().any(is),
             Some(value) => is(value),
             None => false,
@@ -117,47 +103,119 @@ impl Claims {
     }
 }
 
+/// Finds a claim by its name, or else by a dotted path. The parts of a path may contain dots themselves, as in
+/// `kubernetes.io.namespace`.
+fn find_claim<'a>(values: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    values.get(path).or_else(|| {
+        path.rmatch_indices('.').find_map(|(at, _)| {
+            let (outer, inner) = path.split_at(at);
+            find_claim(values.get(outer)?.as_object()?, inner.get(1..)?)
+        })
+    })
+}
+
 /// Whether a string looks like a JWT rather than a Corndogs token.
 pub fn is_jwt(text: &str) -> bool {
     text.split('.').count() == 3
+}
+
+/// The JWT in an `authorization` header, if it has one.
+pub fn from_header(authorization: &[u8]) -> Option<&str> {
+    let token = std::str::from_utf8(token::parse_bearer(authorization)?).ok();
+    token.filter(|text| is_jwt(text))
 }
 
 /// Verifies a token's signature, issuer, audience and validity period.
 ///
 /// # Errors
 /// The reason why the token is rejected.
-pub fn verify(token: &str, issuers: &[Issuer]) -> Result<Claims, AccessDenied> {
+pub fn verify<'a>(
+    token: &str,
+    issuers: &'a [Issuer],
+) -> Result<(Claims, &'a Issuer), AccessDenied> {
     let denied = |why: &'static str| AccessDenied::BadJwt { why };
-    let header = decode_header(token).map_err(|_| denied("it is malformed or has no signature"))?;
-    let issuer = unverified_issuer(token);
-    let issuer = issuers
-        .iter()
-        .find(|known| Some(&known.name) == issuer.as_ref());
+    let header = check_header(token).map_err(denied)?;
+    let unverified = unverified_part(token, 1).unwrap_or_default();
+    let issuer = find_issuer(&unverified, issuers);
     let issuer = issuer.ok_or_else(|| denied("its issuer is not listed in the access file"))?;
     let mut rules = Validation::new(header.alg);
     rules.leeway = CLOCK_SKEW_S;
     rules.validate_nbf = true;
     rules.set_issuer(&[&issuer.name]);
-    rules.set_audience(&[&issuer.audience]);
+    rules.set_audience(&issuer.audiences);
     rules.set_required_spec_claims(&["exp", "iss", "aud"]);
-    let mut why = "its signature does not match any of the issuer's keys";
-    for key in &issuer.keys.cached().0 {
-        if !key.may_have_signed(header.kid.as_deref(), header.alg) {
-            continue;
-        }
-        match decode(token, &key.key, &rules) {
-            Ok(decoded) => return to_claims(decoded.claims),
-            Err(error) => why = rejection_reason(error.kind()).unwrap_or(why),
+    let mut why = None;
+    let keys = issuer.current_keys().unwrap_or_default();
+    for key in keys.candidates(&header) {
+        match decode(token, key, &rules) {
+            Ok(decoded) => return Ok((to_claims(decoded.claims)?, issuer)),
+            Err(error) => why = rejection_reason(error.kind()).or(why),
         }
     }
-    Err(denied(why))
+    Err(why.map_or_else(|| reject_signature(issuer, &unverified), denied))
 }
 
-/// The `iss` claim, which selects the keys that the token is verified with.
-fn unverified_issuer(token: &str) -> Option<String> {
-    let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
-    let claims: Value = serde_json::from_slice(&claims).ok()?;
-    Some(claims.get("iss")?.as_str()?.to_owned())
+fn check_header(token: &str) -> Result<Header, &'static str> {
+    let header = decode_header(token).map_err(|_| "it is malformed or has no signature")?;
+    // RFC 7515, 4.1.11: no extension is understood.
+    if unverified_part(token, 0).is_none_or(|fields| fields.get("crit").is_some()) {
+        return Err("its header has an unsupported critical extension (crit)");
+    }
+    let kind = header
+        .typ
+        .as_deref()
+        .unwrap_or_default()
+        .to_ascii_lowercase();
+    match EVENT_TYPES.contains(&kind.trim_start_matches("application/")) {
+        true => Err("its type (typ) is that of an event, not of a credential"),
+        false => Ok(header),
+    }
+}
+
+/// A JWT that is newer than the discovered keys may be valid, so its error is one that clients retry.
+fn reject_signature(issuer: &Issuer, unverified: &Value) -> AccessDenied {
+    let skew_s = CLOCK_SKEW_S as f64;
+    let issued_s = unverified.get("iat").and_then(Value::as_f64);
+    let issued_s = issued_s.filter(|issued_s| (issued_s - skew_s) * 1e9 <= clock::wall_ns() as f64);
+    let issued_by_ns = issued_s.map(|issued_s| ((issued_s + skew_s) * 1e9) as i64);
+    match issuer.discovered() {
+        Some(keys) if keys.request(issued_by_ns) => AccessDenied::KeysUnavailable,
+        _ => AccessDenied::BadJwt { why: UNKNOWN_KEY },
+    }
+}
+
+/// Whether a download of the issuer's keys could make this error disappear.
+pub fn is_missing_key(denied: &AccessDenied) -> bool {
+    matches!(
+        denied,
+        AccessDenied::KeysUnavailable | AccessDenied::BadJwt { why: UNKNOWN_KEY }
+    )
+}
+
+/// The issuer that a token names, before it is verified.
+pub fn claimed_issuer<'a>(token: &str, issuers: &'a [Issuer]) -> Option<&'a Issuer> {
+    find_issuer(&unverified_part(token, 1)?, issuers)
+}
+
+/// The issuer and subject that a token names, which stay the same when it is renewed. They prove nothing.
+pub fn claimed_identity(token: &str) -> Option<String> {
+    let claims = unverified_part(token, 1)?;
+    let subject = claims
+        .get("sub")
+        .and_then(Value::as_str)
+        .unwrap_or_default();
+    Some(format!("{}\0{subject}", claims.get("iss")?.as_str()?))
+}
+
+fn find_issuer<'a>(claims: &Value, issuers: &'a [Issuer]) -> Option<&'a Issuer> {
+    let name = claims.get("iss")?.as_str()?;
+    issuers.iter().find(|known| known.name == name)
+}
+
+/// The header (0) or the claims (1).
+fn unverified_part(token: &str, index: usize) -> Option<Value> {
+    let part = URL_SAFE_NO_PAD.decode(token.split('.').nth(index)?).ok()?;
+    serde_json::from_slice(&part).ok()
 }
 
 /// Also checks that the timestamps are numbers, because the library treats a non-numeric one as absent.

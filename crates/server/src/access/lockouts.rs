@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::client_info::Fingerprint;
 use crate::{background, blocking};
 
 const MINUTE_NS: i64 = 60_000_000_000;
@@ -17,20 +18,23 @@ const MINUTE_NS: i64 = 60_000_000_000;
 const MIN_DENIALS: u64 = 3;
 /// Denials that are further apart are unrelated if their credential was accepted in between.
 const MAX_GAP_NS: i64 = 3 * MINUTE_NS;
-/// An unknown credential can replace a caller's within this time after its last submit.
+/// An unknown token can replace a caller's within this time after its last call from the same address.
 const REPLACEMENT_NS: i64 = 10 * MINUTE_NS;
 const MAX_CALLERS: usize = 10_000;
 /// For each caller. The newest are kept.
 const MAX_CREDENTIALS: usize = 32;
+const MAX_SOURCES: usize = 32;
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A submit or claim with a credential.
 #[derive(Clone, Copy)]
 pub struct TaskCall {
     /// The credential's fingerprint.
-    pub credential: u64,
-    /// The client's address, if the call is a submit.
-    pub submitted_from: Option<IpAddr>,
+    pub credential: Fingerprint,
+    /// The client's address.
+    pub from: Option<IpAddr>,
+    /// Whether the call is a submit, and not a claim.
+    pub is_submit: bool,
     /// The cluster's steady time.
     pub at_ns: i64,
 }
@@ -45,8 +49,13 @@ pub struct Lockouts {
 #[derive(Default)]
 struct History {
     credentials: VecDeque<(u64, Denials)>,
-    last_submit: Option<TaskCall>,
-    /// An unknown credential with which the last submit's address has tried to submit since then.
+    sources: VecDeque<Source>,
+}
+
+/// An address from which a caller submits, or from which it claims.
+struct Source {
+    last_accepted: TaskCall,
+    /// An unknown credential with which the address has tried the same since then.
     replacement: Option<(u64, Denials)>,
 }
 
@@ -81,21 +90,42 @@ impl History {
         self.credentials.truncate(MAX_CREDENTIALS);
     }
 
+    fn source_of(&mut self, call: TaskCall) -> Option<&mut Source> {
+        let key = |call: TaskCall| (call.from, call.is_submit, call.credential.identity);
+        self.sources
+            .iter_mut()
+            .find(|source| key(source.last_accepted) == key(call))
+    }
+
+    fn accept_source(&mut self, call: TaskCall) {
+        let source = Source {
+            last_accepted: call,
+            replacement: None,
+        };
+        if let Some(known) = self.source_of(call) {
+            *known = source;
+        } else if call.from.is_some() {
+            self.sources.push_front(source);
+            self.sources.truncate(MAX_SOURCES);
+        }
+    }
+
+    /// A JWT names its subject, so all its renewals count as one replacement, however late they come.
     fn replacement_denials(&mut self, call: TaskCall) -> Option<&mut Denials> {
-        let last = self
-            .last_submit
-            .filter(|it| it.submitted_from == call.submitted_from)?;
-        if self
+        let source = self.source_of(call)?;
+        let Fingerprint { exact, identity } = call.credential;
+        let credential = identity.unwrap_or(exact);
+        if source
             .replacement
             .as_ref()
-            .is_none_or(|it| it.0 != call.credential)
+            .is_none_or(|it| it.0 != credential)
         {
-            if call.at_ns - last.at_ns > REPLACEMENT_NS {
+            if identity.is_none() && call.at_ns - source.last_accepted.at_ns > REPLACEMENT_NS {
                 return None;
             }
-            self.replacement = Some((call.credential, Denials::default()));
+            source.replacement = Some((credential, Denials::default()));
         }
-        self.replacement.as_mut().map(|(_, denials)| denials)
+        source.replacement.as_mut().map(|(_, denials)| denials)
     }
 }
 
@@ -120,13 +150,11 @@ impl Lockouts {
         let Some(history) = self.history(caller) else {
             return;
         };
-        if call.submitted_from.is_some() {
-            (history.last_submit, history.replacement) = (Some(call), None);
-        }
-        if let Some(denials) = history.denials_of(call.credential) {
+        history.accept_source(call);
+        if let Some(denials) = history.denials_of(call.credential.exact) {
             denials.was_accepted_since = true;
         } else {
-            history.add(call.credential);
+            history.add(call.credential.exact);
             self.has_changed = true;
         }
     }
@@ -134,12 +162,12 @@ impl Lockouts {
     /// Records a denied call, and returns the caller that it shows to be locked out. `caller` has the credential now.
     pub fn deny(&mut self, caller: Option<&str>, call: TaskCall) -> Option<String> {
         if let Some(history) = caller.and_then(|name| self.callers.get_mut(name))
-            && history.denials_of(call.credential).is_none()
+            && history.denials_of(call.credential.exact).is_none()
         {
-            history.add(call.credential);
+            history.add(call.credential.exact);
         }
         let known = self.callers.iter_mut().find_map(|(name, history)| {
-            let has_lasted = history.denials_of(call.credential)?.add(call.at_ns);
+            let has_lasted = history.denials_of(call.credential.exact)?.add(call.at_ns);
             Some(has_lasted.then(|| name.clone()))
         });
         let locked_out = match (known, caller) {

@@ -7,12 +7,15 @@
 mod caller;
 pub mod caller_limits;
 mod client_info;
+mod discovery;
 mod error;
 pub mod files;
 #[cfg(test)]
 mod fuzz;
 mod guard;
+mod issuer_entry;
 pub mod jwt;
+mod keys;
 pub mod lockouts;
 mod roles;
 mod rules;
@@ -22,7 +25,7 @@ mod tests;
 pub mod token;
 
 pub use caller::Caller;
-pub use client_info::{AuthRequirement, ClientInfo, ListenerPolicy, ResolvedCaller};
+pub use client_info::{AuthRequirement, ClientInfo, Fingerprint, ListenerPolicy, ResolvedCaller};
 pub use error::AccessDenied;
 pub use guard::AccessGuard;
 pub use roles::{Role, RoleScope};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::caller::Caller;
 use super::error::AccessDenied;
+use super::issuer_entry::RequiredClaims;
 use super::jwt::{self, Issuer};
 use super::roles::{Role, RoleScope};
 use super::token::{self, Digest};
@@ -16,8 +17,8 @@ pub struct AccessRules {
     pub(super) by_token: BTreeMap<Digest, Arc<Caller>>,
     /// Callers by a name in their certificate.
     pub(super) by_certificate: BTreeMap<String, Arc<Caller>>,
-    /// Callers by the claims that their JWT must have. The first match wins.
-    pub(super) by_claims: Vec<(BTreeMap<String, String>, Arc<Caller>)>,
+    /// Callers by the claims that their JWT must have, in the order of the file.
+    pub(super) by_claims: Vec<(RequiredClaims, Arc<Caller>)>,
     pub(super) issuers: Vec<Issuer>,
     /// The caller for clients that present no credential.
     pub(super) anybody: Arc<Caller>,
@@ -26,6 +27,8 @@ pub struct AccessRules {
     /// Warnings about queue names that look like unsupported patterns. They are tolerated only in files that a server
     /// already uses.
     pub doubts: Vec<String>,
+    /// Warnings about entries without effect. A check rejects them, but a node starts with them, as it always has.
+    pub ignored: Vec<String>,
 }
 
 impl AccessRules {
@@ -40,6 +43,7 @@ impl AccessRules {
             anybody: Arc::new(Caller::anonymous(vec![Role::Submit, Role::Work])),
             local: Arc::new(Caller::unrestricted()),
             doubts: Vec::new(),
+            ignored: Vec::new(),
         }
     }
 
@@ -59,19 +63,21 @@ impl AccessRules {
         if let Some(caller) = self.by_token.get(&token::digest(token)) {
             return Ok(caller.clone());
         }
-        let jwt = std::str::from_utf8(token)
-            .ok()
-            .filter(|text| jwt::is_jwt(text));
-        let jwt = jwt.filter(|_| !self.issuers.is_empty());
-        let claims = jwt::verify(jwt.ok_or(AccessDenied::UnknownToken)?, &self.issuers)?;
-        let fits = |wanted: &BTreeMap<String, String>| {
-            wanted.iter().all(|(claim, value)| claims.has(claim, value))
-        };
-        match self.by_claims.iter().find(|(wanted, _)| fits(wanted)) {
-            Some((_, caller)) => Ok(Arc::new(caller.with_claims(&claims))),
-            None => Err(AccessDenied::UnknownSubject {
+        let jwt = jwt::from_header(shown).filter(|_| !self.issuers.is_empty());
+        let (claims, issuer) = jwt::verify(jwt.ok_or(AccessDenied::UnknownToken)?, &self.issuers)?;
+        let fits =
+            |wanted: &RequiredClaims| wanted.iter().all(|(claim, value)| claims.has(claim, value));
+        let matching = self.by_claims.iter().filter(|(wanted, _)| fits(wanted));
+        let limit = if issuer.combines_roles { usize::MAX } else { 1 };
+        let mut callers: Vec<_> = matching
+            .take(limit)
+            .map(|(_, caller)| caller.clone())
+            .collect();
+        callers.dedup_by(|one, other| Arc::ptr_eq(one, other));
+        let caller =
+            Caller::for_jwt(callers, &claims).ok_or_else(|| AccessDenied::UnknownSubject {
                 subject: claims.subject().to_owned(),
-            }),
-        }
+            });
+        caller.map(Arc::new)
     }
 }

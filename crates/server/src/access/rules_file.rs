@@ -16,13 +16,12 @@
 //! [[issuer]]
 //! name = "https://kubernetes.default.svc"
 //! audience = "corndogs"
-//! keys = "keys.json"
+//! discover = true
 //!
 //! [anybody]
 //! may = [{ roles = ["read"], queues = ["*"] }]
 //! ```
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::Deserialize;
@@ -30,12 +29,12 @@ use serde::Deserialize;
 use super::caller::Caller;
 use super::caller_limits::CallerLimits;
 use super::error::AccessDenied;
-use super::jwt::{Issuer, IssuerKeys};
+use super::issuer_entry::{IssuerEntry, KeyLoader, required_claims};
 use super::roles::{Grant, QueuePattern, Role, unsupported_pattern_reason};
 use super::rules::AccessRules;
 use super::token::{self, Digest};
 use crate::config::toml_text;
-use crate::reload::{FileError, Reloadable};
+use crate::reload::FileError;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -62,19 +61,10 @@ struct CallerEntry {
     certificates: Vec<String>,
     /// Alternative sets of claims. A JWT must have all claims of one set.
     #[serde(default)]
-    claims: Vec<BTreeMap<String, String>>,
+    claims: Vec<toml::Table>,
     may: Vec<GrantEntry>,
     #[serde(default)]
     limits: CallerLimits,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct IssuerEntry {
-    name: String,
-    audience: String,
-    /// The path of the key file, relative to the access file unless it is absolute.
-    keys: String,
 }
 
 #[derive(Deserialize)]
@@ -110,9 +100,6 @@ impl GrantEntry {
     }
 }
 
-/// Loads an issuer's keys, given the path in the access file.
-pub type KeyLoader<'a> = &'a dyn Fn(&str) -> Result<Arc<Reloadable<IssuerKeys>>, FileError>;
-
 /// Loads the hashes of the tokens in a file, given its path in the access file.
 pub type TokenLoader<'a> = &'a dyn Fn(&str) -> Result<Vec<Digest>, FileError>;
 
@@ -137,18 +124,15 @@ pub fn parse(
 ) -> Result<AccessRules, String> {
     let file: AccessFile = toml_text::parse(text)?;
     let mut rules = AccessRules::without_file();
-    for IssuerEntry {
-        name,
-        audience,
-        keys,
-    } in file.issuer
-    {
-        let keys = find_keys(&keys).map_err(|error| error.to_string())?;
-        rules.issuers.push(Issuer {
-            name,
-            audience,
-            keys,
-        });
+    for entry in file.issuer {
+        if rules.issuers.iter().any(|known| known.name == entry.name) {
+            rules.ignored.push(format!(
+                "issuer {:?} is defined more than once, and only the first definition applies; for several audiences, give audience a list",
+                entry.name
+            ));
+        } else {
+            rules.issuers.push(entry.load(find_keys)?);
+        }
     }
     let has_token_files = file
         .caller
@@ -229,7 +213,11 @@ fn add_caller(
         }
     }
     for claims in named.claims {
-        let issuer = claims.get("iss");
+        let claims = required_claims(claims).map_err(|reason| at(&reason))?;
+        let issuer = claims
+            .iter()
+            .find(|(claim, _)| claim == "iss")
+            .map(|(_, issuer)| issuer);
         if !rules
             .issuers
             .iter()

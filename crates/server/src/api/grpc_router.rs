@@ -95,7 +95,7 @@ impl GrpcRouter {
                 let request = request
                     .map(|body| Streaming::new_request(decoder, body, None, Some(max_message)));
                 let opened = work::open(calls.backend.clone(), Request::from_http(request));
-                Ok(opened.unwrap_or_else(Status::into_http))
+                Ok(opened.await.unwrap_or_else(Status::into_http))
             });
         }
         let Some(answer) = answer(path) else {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tonic::Status;
 use tonic::codegen::StdError;
+use tonic::codegen::http::request::Parts;
 
 use super::connection_limiter::{CallInFlight, ConnectionState};
 use super::memory_budget::{ClientBytes, ReservationGuard};
@@ -16,7 +17,7 @@ use crate::api::request::deliveries::{Deliveries, Delivery};
 use crate::api::wire::reason::add_default_reason;
 use crate::api::wire::request_limits::protobuf::RequestChecker;
 
-/// The memory that a call uses besides its message: headers, entries in HTTP/2's tables, and buffers.
+/// The memory that a call uses besides its message: ordinary headers, entries in HTTP/2's tables, and buffers.
 const CALL_OVERHEAD_BYTES: usize = 16 << 10;
 /// The minimum memory that a response uses: the buffer that it was encoded into.
 const MIN_RESPONSE_BYTES: usize = 8 << 10;
@@ -73,6 +74,8 @@ impl Body for RequestBody {
 /// A body that is being received. It holds memory while it waits for the rest of a message.
 pub struct MeteredBody {
     body: Incoming,
+    /// The memory that its call uses besides the message.
+    overhead_bytes: usize,
     conn: Arc<ConnectionState>,
     visitor: Option<Arc<ClientInfo>>,
     framing: FrameTracker,
@@ -84,11 +87,22 @@ impl MeteredBody {
     /// The body of a call that the given client sent over `conn`.
     pub fn new(
         body: Incoming,
+        head: &Parts,
         conn: Arc<ConnectionState>,
         visitor: Option<Arc<ClientInfo>>,
     ) -> Self {
+        let sizes = head
+            .headers
+            .iter()
+            .map(|(name, value)| name.as_str().len() + value.len());
+        let head_bytes = sizes.sum::<usize>()
+            + head
+                .uri
+                .path_and_query()
+                .map_or(0, |target| target.as_str().len());
         Self {
             body,
+            overhead_bytes: CALL_OVERHEAD_BYTES.max(head_bytes),
             conn,
             visitor,
             framing: FrameTracker::default(),
@@ -127,7 +141,7 @@ impl Body for MeteredBody {
                 let share = account.map_or_else(|| conn.share.clone(), |known| known.bytes.clone());
                 PartialMessage::new(conn.clone(), &share)
             });
-            unsent.hold(this.framing.message_bytes + CALL_OVERHEAD_BYTES);
+            unsent.hold(this.framing.message_bytes + this.overhead_bytes);
             ready!(unsent.holder.poll_evicted(cx));
             // Released clients match "nothing was done".
             let why = "the node's memory for incomplete messages is exhausted, and this message was stalled \

@@ -98,6 +98,9 @@ fn check_access(file: &NamedFile, missing: MissingFiles) -> Result<(), FileError
     };
     let rules = load_rules(file, &text, &IncludedFiles::default(), missing)
         .map_err(|reason| FileError::invalid(file, reason))?;
+    for entry in &rules.ignored {
+        tracing::warn!("{}: {entry}", file.path.display());
+    }
     for doubt in &rules.doubts {
         let path = file.path.display();
         tracing::warn!("{path}: {doubt}; a new node would reject this file");

@@ -47,6 +47,9 @@ const PREFACE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The delay after a failed accept, for example when the process has run out of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
+/// The largest headers of a client's HTTP/2 request. A JWT with hundreds of groups has tens of kilobytes.
+const MAX_HEADERS_BYTES: u32 = 64 << 10;
+
 /// Handles a request from a connection. Listeners call it through a pointer, so that the HTTP stack is compiled once
 /// rather than for each listener.
 pub type RequestHandler =
@@ -103,6 +106,7 @@ pub fn http_builder(
 ) -> Builder<TokioExecutor> {
     let mut http = Builder::new(TokioExecutor::new());
     configure_http2(&mut http, window_bytes, max_streams, keepalive);
+    http.http2().max_header_list_size(MAX_HEADERS_BYTES);
     // Setting a timer enables the 30-second timeout for reading a request's head.
     http.http1().timer(TokioTimer::new());
     // Otherwise, each connection copies its responses into a buffer that no budget counts, and that never shrinks.
@@ -330,9 +334,9 @@ async fn handle_request(
     request: Request<Incoming>,
 ) -> Result<Response<ResponseBody>, Infallible> {
     let call = conn.begin_call();
-    let received =
-        |body| RequestBody::Coming(MeteredBody::new(body, conn.clone(), visitor.clone()));
-    let mut request = request.map(received);
+    let (head, body) = request.into_parts();
+    let body = MeteredBody::new(body, &head, conn.clone(), visitor.clone());
+    let mut request = Request::from_parts(head, RequestBody::Coming(body));
     if let Some(visitor) = visitor {
         request.extensions_mut().insert(visitor);
     }

@@ -265,6 +265,7 @@ async fn start_node_with(
     let files = RestoreFiles::new(&config.data_dir);
     let fencing = Fencing::new(&peers, files, JoinPolicy::from_config(config).may_join);
     let (raft, store) = start_raft(config, &directory, &peers, &clock, &health).await?;
+    guard.start_discovery(&node_files.state_dir).await;
     let node = Node::start(
         raft.clone(),
         peers.clone(),

@@ -7,7 +7,9 @@ use axum::Router;
 use http_body_util::Full;
 use tonic::body::Body;
 use tonic::codegen::Service;
-use tonic::codegen::http::{HeaderValue, Request, Response, StatusCode, Version, header};
+use tonic::codegen::http::{
+    Extensions, HeaderMap, HeaderValue, Request, Response, StatusCode, Version, header,
+};
 use tonic::{Code, Status};
 
 use super::bodies::RequestBody;
@@ -50,7 +52,8 @@ impl WebHandler {
     ) -> Response<Body> {
         if !self.connect.has_route(request.uri().path()) {
             if request.uri().path() == METRICS_PATH
-                && let Err(status) = authorize_scrape(&services, &request)
+                && let Err(status) =
+                    authorize_scrape(services(), request.extensions(), request.headers()).await
             {
                 return text_error(&status);
             }
@@ -87,18 +90,19 @@ impl WebHandler {
 }
 
 /// Checks that the caller may read the statistics of all queues. At the address for operators, every client may.
-fn authorize_scrape<'a, B>(
-    services: impl Fn() -> Result<&'a Services, Status>,
-    request: &Request<B>,
+async fn authorize_scrape(
+    services: Result<&Services, Status>,
+    extensions: &Extensions,
+    headers: &HeaderMap,
 ) -> Result<(), Status> {
-    let visitor = request.extensions().get::<Arc<ClientInfo>>();
+    let visitor = extensions.get::<Arc<ClientInfo>>();
     if visitor.is_some_and(|visitor| visitor.door.is_for_operators) {
         return Ok(());
     }
-    let shown = request.headers().get(header::AUTHORIZATION);
+    let shown = headers.get(header::AUTHORIZATION);
     let shown = shown.map(HeaderValue::as_bytes);
-    let guard = &services()?.guard;
-    let known = guard.authenticate(visitor.ok_or(AccessDenied::NoToken)?, shown)?;
+    let (guard, visitor) = (&services?.guard, visitor.ok_or(AccessDenied::NoToken)?);
+    let known = guard.authenticate_new_call(visitor, shown).await?;
     Ok(known.caller.require_role(READ, RoleScope::AllQueues)?)
 }
 

@@ -7,7 +7,9 @@ use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::access::jwt::IssuerKeys;
+use crate::access::issuer_entry::KeysEntry;
+use crate::access::jwt::Keys;
+use crate::access::keys::IssuerKeys;
 use crate::clock;
 use crate::reload::{NamedFile, Reloadable};
 
@@ -49,19 +51,24 @@ fn rules(published: &Value) -> AccessRules {
          [[caller]]\nname = \"ops\"\nclaims = [{{ iss = {ISSUER:?}, groups = \"ops\" }}]\nmay = [{{ roles = [\"operate\"], queues = [\"*\"] }}]\n\
          [[caller]]\nname = \"mailer\"\nclaims = [{{ iss = {ISSUER:?}, sub = \"mail\" }}]\nmay = [{{ roles = [\"work\"], queues = [\"mail\"] }}]\n"
     );
+    parse(&text, published).unwrap()
+}
+
+fn parse(text: &str, published: &Value) -> Result<AccessRules, String> {
     let set = published.to_string();
-    let keys = |_: &str| {
+    let keys = |_: KeysEntry| {
         let file = tempfile::NamedTempFile::new().unwrap();
         let named = NamedFile {
             origin: "keys".into(),
             path: file.path().into(),
         };
         let set = set.clone();
-        Reloadable::load("keys", vec![named], move |_| {
+        let loaded = Reloadable::load("keys", vec![named], move |_| {
             Ok(IssuerKeys::parse(set.as_bytes()).unwrap())
-        })
+        });
+        Ok(Keys::File(loaded.unwrap()))
     };
-    rules_file::parse(&text, &keys, &|_| unreachable!("it has no token files")).unwrap()
+    rules_file::parse(text, &keys, &|_| unreachable!("it has no token files"))
 }
 
 fn claims(change: impl FnOnce(&mut Value)) -> Value {
@@ -177,5 +184,132 @@ fn a_set_without_usable_keys_is_refused() {
         r#"{"keys": [{"kty": "oct", "k": "c2VjcmV0", "alg": "HS256"}]}"#,
     ] {
         assert!(IssuerKeys::parse(set.as_bytes()).is_err(), "{set}");
+    }
+}
+
+/// A file with these further settings of the issuer, and a caller for each name, claim and role.
+fn file_with(settings: &str, callers: &[(&str, &str, &str)]) -> String {
+    let mut text = format!(
+        "[[issuer]]\nname = {ISSUER:?}\naudience = [\"cli\", \"corndogs\"]\nkeys = \"k\"\n{settings}\n"
+    );
+    for (name, claim, role) in callers {
+        text +=
+            &format!("[[caller]]\nname = {name:?}\nclaims = [{{ iss = {ISSUER:?}, {claim} }}]\n");
+        text += &format!("may = [{{ roles = [{role:?}], queues = [\"*\"] }}]\n");
+    }
+    text
+}
+
+fn authenticate(text: &str, further_claims: &Value) -> Result<Arc<Caller>, AccessDenied> {
+    let signer = Signer::new("a");
+    let rules = parse(text, &json!({"keys": [signer.public_jwk()]})).unwrap();
+    let claims = claims(|all| {
+        all.as_object_mut()
+            .unwrap()
+            .extend(further_claims.as_object().unwrap().clone())
+    });
+    authenticate_remote(&rules, Some(&format!("Bearer {}", signer.sign(&claims))))
+}
+
+#[test]
+fn dotted_path_matches_a_nested_claim_unless_the_literal_name_exists() {
+    let keycloak = json!({"realm_access": {"roles": ["a", "ops"]}});
+    for (claim, claims, matches) in [
+        (r#""realm_access.roles" = "ops""#, keycloak.clone(), true),
+        (r#"realm_access.roles = "ops""#, keycloak.clone(), true),
+        (r#"realm_access.roles = "admin""#, keycloak.clone(), false),
+        (r#"roles = "ops""#, keycloak, false),
+        (
+            r#""kubernetes.io.pod.name" = "w""#,
+            json!({"kubernetes.io": {"pod": {"name": "w"}}}),
+            true,
+        ),
+        (
+            r#""https://a.example/roles" = "ops""#,
+            json!({"https://a.example/roles": ["ops"]}),
+            true,
+        ),
+        (
+            r#""a.b" = "ops""#,
+            json!({"a.b": "dev", "a": {"b": "ops"}}),
+            false,
+        ),
+        (r#""a.b" = "ops""#, json!({"a": "ops"}), false),
+        (
+            "email_verified = true",
+            json!({"email_verified": true}),
+            true,
+        ),
+        (
+            "email_verified = true",
+            json!({"email_verified": false}),
+            false,
+        ),
+    ] {
+        let caller = authenticate(&file_with("", &[("c", claim, "read")]), &claims);
+        assert_eq!(caller.is_ok(), matches, "{claim} {claims}");
+    }
+}
+
+#[test]
+fn member_of_two_groups_has_both_roles_only_with_combine_roles() {
+    let callers = [
+        ("dev", r#"groups = "dev""#, "read"),
+        ("admins", r#"groups = "admins""#, "admin"),
+        ("ops", r#"groups = "ops""#, "operate"),
+    ];
+    let first = authenticate(&file_with("", &callers), &json!({})).unwrap();
+    assert_eq!(first.full_name().as_deref(), Some("dev (jane)"));
+    assert!(!first.has_role(&[Role::Operate], RoleScope::AnyQueue));
+    let both = authenticate(&file_with("combine_roles = true", &callers), &json!({})).unwrap();
+    assert_eq!(both.full_name().as_deref(), Some("dev + ops (jane)"));
+    assert!(both.has_role(&[Role::Operate], RoleScope::AllQueues));
+    assert!(!both.has_role(&[Role::Admin], RoleScope::AnyQueue));
+    // A schedule must name an author that the access file allows to submit.
+    assert_eq!(both.name_with_role(&[Role::Operate]), Some("ops"));
+}
+
+#[test]
+fn ambiguous_issuers_and_claims_are_reported() {
+    let set = json!({"keys": [Signer::new("a").public_jwk()]});
+    for (settings, claim, problem) in [
+        ("discover = true", r#"a = "b""#, "not both"),
+        ("ca = \"ca.crt\"", r#"a = "b""#, "require discover"),
+        ("", "a = {}", "must have one value"),
+        ("", r#"a = ["b", "c"]"#, "must have one value"),
+    ] {
+        let error = parse(&file_with(settings, &[("c", claim, "read")]), &set)
+            .err()
+            .unwrap();
+        assert!(error.contains(problem), "{error}");
+    }
+    let twice = file_with(&file_with("", &[]), &[("c", r#"a = "b""#, "read")]);
+    let rules = parse(&twice, &set).unwrap();
+    assert!(rules.ignored[0].contains("more than once") && rules.doubts.is_empty());
+}
+
+#[test]
+fn critical_extensions_and_logout_tokens_are_rejected() {
+    let signer = Signer::new("a");
+    let rules = rules(&json!({"keys": [signer.public_jwk()]}));
+    for (header, is_accepted) in [
+        (json!({"alg": "EdDSA", "typ": "at+jwt"}), true),
+        (
+            json!({"alg": "EdDSA", "crit": ["b64"], "b64": false}),
+            false,
+        ),
+        (
+            json!({"alg": "EdDSA", "typ": "application/Logout+JWT"}),
+            false,
+        ),
+    ] {
+        let message = [&header, &claims(|_| {})]
+            .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
+            .join(".");
+        let key = EncodingKey::from_ed_der(&signer.pkcs8);
+        let signature =
+            jsonwebtoken::crypto::sign(message.as_bytes(), &key, Algorithm::EdDSA).unwrap();
+        let caller = authenticate_remote(&rules, Some(&format!("Bearer {message}.{signature}")));
+        assert_eq!(caller.is_ok(), is_accepted, "{header}");
     }
 }

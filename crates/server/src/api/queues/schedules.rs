@@ -296,7 +296,10 @@ pub async fn put(
     mut terms: CommandContext,
 ) -> Result<(PutScheduleResponse, i64), Status> {
     let (name, keeps_pause) = (request.name.clone(), request.keep_pause);
-    let author = terms.caller.as_ref().and_then(|caller| caller.name());
+    let author = terms
+        .caller
+        .as_ref()
+        .and_then(|caller| caller.name_with_role(&[crate::access::Role::Operate]));
     let author = author.unwrap_or_default().to_owned();
     let new = parse_schedule(backend, request).await?;
     let old = backend.node.read_local(|view| schedule::find(view, &name));

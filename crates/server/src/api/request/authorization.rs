@@ -11,7 +11,9 @@ use super::audit::{AuditContext, AuditTrail};
 use super::origin::CallOrigin;
 use crate::access::caller_limits::{CallerResource, UsagePermit};
 use crate::access::lockouts::{Lockouts, TaskCall};
-use crate::access::{AccessDenied, AccessGuard, Caller, ResolvedCaller, Role, RoleScope};
+use crate::access::{
+    AccessDenied, AccessGuard, Caller, Fingerprint, ResolvedCaller, Role, RoleScope,
+};
 use crate::api::wire::status::to_status;
 use crate::node::Node;
 use crate::proto::v1alpha1::{Act, BulkTarget};
@@ -242,6 +244,16 @@ impl Authorizer {
         self.guard.authenticate(visitor, origin.authorization())
     }
 
+    async fn authenticate_new_call(
+        &self,
+        origin: &CallOrigin,
+    ) -> Result<ResolvedCaller, AccessDenied> {
+        let visitor = origin.visitor.as_ref().ok_or(AccessDenied::NoToken)?;
+        self.guard
+            .authenticate_new_call(visitor, origin.authorization())
+            .await
+    }
+
     /// Authenticates and authorizes a call. Denied requests are recorded in the audit trail.
     ///
     /// # Errors
@@ -253,7 +265,7 @@ impl Authorizer {
         request: &dyn AccessControlled,
     ) -> Result<AuthorizedCall, Status> {
         let checked = async {
-            let known = self.authenticate(origin)?;
+            let known = self.authenticate_new_call(origin).await?;
             let turn = known
                 .account
                 .try_acquire(CallerResource::Call, &known.caller.limits)?;
@@ -274,16 +286,17 @@ impl Authorizer {
     ///
     /// # Errors
     /// If the caller is not authorized, or has too many open streams.
-    pub fn authorize_stream(
+    pub async fn authorize_stream(
         &self,
         method: &'static str,
         origin: &CallOrigin,
         any_of: Option<&'static [Role]>,
     ) -> Result<UsagePermit, Status> {
+        let known = self.authenticate_new_call(origin).await;
         let permitted = || {
             let ResolvedCaller {
                 caller, account, ..
-            } = self.authenticate(origin)?;
+            } = known?;
             if let Some(any_of) = any_of {
                 caller.require_role(any_of, RoleScope::AnyQueue)?;
             }
@@ -298,21 +311,23 @@ impl Authorizer {
         &self,
         method: &str,
         origin: &CallOrigin,
-        credential: Option<u64>,
+        credential: Option<Fingerprint>,
     ) -> Option<TaskCall> {
-        let submitted_from = match method {
-            "SubmitTask" | "SubmitTasks" | "SubmitEach" => origin.address(),
-            "GetNextTask" | "GetNextTasks" | "Work" => None,
+        let is_submit = match method {
+            "SubmitTask" | "SubmitTasks" | "SubmitEach" => true,
+            "GetNextTask" | "GetNextTasks" | "Work" => false,
             _ => return None,
         };
         Some(TaskCall {
             credential: credential?,
-            submitted_from,
+            from: origin.address(),
+            is_submit,
             at_ns: self.node.clock().now().steady_ns,
         })
     }
 
-    fn record_acceptance(&self, method: &str, origin: &CallOrigin, known: &ResolvedCaller) {
+    /// Notes that an application is authorized, so that its lockout can be recognized.
+    pub fn record_acceptance(&self, method: &str, origin: &CallOrigin, known: &ResolvedCaller) {
         if let Some(name) = known.caller.name()
             && let Some(call) = self.task_call(method, origin, known.fingerprint)
         {

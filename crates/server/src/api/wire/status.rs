@@ -74,6 +74,7 @@ impl From<AccessDenied> for Status {
             | AccessDenied::OtherName
             | AccessDenied::UnknownToken
             | AccessDenied::BadJwt { .. } => Code::Unauthenticated,
+            AccessDenied::KeysUnavailable => Code::Unavailable,
             AccessDenied::TooMuch { .. } => Code::ResourceExhausted,
             AccessDenied::NoRules
             | AccessDenied::UnknownSubject { .. }

@@ -26,6 +26,14 @@ fn describe_safeguards() {
         "corndogs_lockout_denials_total",
         "Denied submits and claims of callers that this node used to accept, and has been denying for at least a minute"
     );
+    describe_counter!(
+        "corndogs_issuer_downloads_total",
+        "Downloads of a JWT issuer's signing keys, by outcome: ok or failed"
+    );
+    describe_gauge!(
+        "corndogs_issuer_keys_stale",
+        "1 while downloads of a JWT issuer's signing keys have failed for 15 minutes, or for one minute if JWTs are rejected as a result, else 0"
+    );
     describe_gauge!(
         "corndogs_config_reload_failed",
         "1 while a changed access file, token file, JWT key set, TLS file or cluster secret cannot be reloaded and its previous version remains in use, else 0"

@@ -18,6 +18,7 @@
 //! group-0/snapshot/           the newest snapshot
 //! group-0/snapshot-installed  the last index of the newest snapshot from a peer; the log may end before it
 //! group-0/spare.1 and so on   reserved space, so that the node can start on a full disk
+//! group-0/issuer-keys-HASH    the downloaded public keys of a JWT issuer
 //! group-0/diverged            only on a node whose state was found to be wrong; contains the reason
 //! group-0/lost                only on a node that has lost entries; records which ones
 //! ```

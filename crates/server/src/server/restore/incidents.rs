@@ -34,7 +34,8 @@ pub fn separate(
         one.state.set_notice(NoticeState::None);
         one.state.serious_since_ns = 0;
         one.state.reported_causes.clear();
-        let is_local = one.is_about_node() || matches!(&*one.kind, "certificate" | "config");
+        let is_local =
+            one.is_about_node() || matches!(&*one.kind, "certificate" | "config" | "issuer");
         if one.is_open() && is_local {
             one.until = backup_ns.max(one.since);
         } else if one.is_open() {

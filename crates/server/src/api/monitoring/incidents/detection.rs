@@ -70,7 +70,7 @@ pub async fn current_log(
     let was_examined = |one: &Entry| match &*one.kind {
         "node" => has_nodes,
         // Each member resolves its own.
-        "disk" | "quorum" | "certificate" | "config" => !members
+        "disk" | "quorum" | "certificate" | "config" | "issuer" => !members
             .iter()
             .any(|member| member.id.id().to_string() == one.subject),
         "failing" | "dead" | "poison" | "stuck" => percent == 100,

@@ -87,7 +87,10 @@ pub async fn watch(
     let (metadata, extensions, object) = with_trigger_token(request)?.into_parts();
     let origin = CallOrigin::new(metadata, &extensions);
     let method = call.method();
-    let turn = backend.permits.authorize_stream(method, &origin, None)?;
+    let turn = backend
+        .permits
+        .authorize_stream(method, &origin, None)
+        .await?;
     let watch = ScalerWatch {
         backend: backend.clone(),
         method,

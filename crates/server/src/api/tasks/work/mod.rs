@@ -74,7 +74,7 @@ impl AccessControlled for WorkAct {
 ///
 /// # Errors
 /// If the worker is not authorized, or has too many open streams.
-pub fn open(
+pub async fn open(
     backend: Arc<Backend>,
     request: Request<Streaming<WorkRequest>>,
 ) -> Result<Response<Body>, Status> {
@@ -83,7 +83,8 @@ pub fn open(
     let origin = CallOrigin::new(metadata, &extensions);
     let turn = backend
         .permits
-        .authorize_stream("Work", &origin, Some(CANCEL))?;
+        .authorize_stream("Work", &origin, Some(CANCEL))
+        .await?;
     let deliveries = Deliveries::new(backend.node.deliveries());
     let response = response_body::respond(stream, deliveries.clone());
     background::spawn(serve(

@@ -285,7 +285,10 @@ impl WorkerStream {
                     self.check_receipts();
                     check.set(sleep(CHECK_INTERVAL));
                 }
-                () = &mut silence => silence.set(sleep(self.check_keepalive())),
+                () = &mut silence => {
+                    self.backend.permits.record_acceptance("Work", &self.origin, &self.known);
+                    silence.set(sleep(self.check_keepalive()));
+                }
             }
         }
     }

@@ -20,7 +20,13 @@ pub use node_problems::NodeFiles;
 /// Starts the background work, which runs until the process exits.
 pub fn start(backend: &Arc<Backend>, files: NodeFiles) {
     background::spawn(recorder::run(backend.clone()));
-    for kind in [Kind::Quorum, Kind::Disk, Kind::Certificate, Kind::Config] {
+    for kind in [
+        Kind::Quorum,
+        Kind::Disk,
+        Kind::Certificate,
+        Kind::Config,
+        Kind::Issuer,
+    ] {
         background::spawn(local_outages::watch(backend.clone(), files.clone(), kind));
     }
     background::spawn(delivery::run(backend.clone()));

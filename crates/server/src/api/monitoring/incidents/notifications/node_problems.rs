@@ -22,6 +22,7 @@ pub enum Kind {
     Disk,
     Certificate,
     Config,
+    Issuer,
 }
 
 impl Kind {
@@ -31,6 +32,7 @@ impl Kind {
             Self::Disk => "disk",
             Self::Certificate => "certificate",
             Self::Config => "config",
+            Self::Issuer => "issuer",
         }
     }
 
@@ -57,6 +59,7 @@ impl Kind {
                 _ => "the disk is almost full".to_owned(),
             },
             Self::Certificate => expiring_certificate(files, node.clock().now().wall_ns).await?,
+            Self::Issuer => backend.permits.guard.issuer_problem()?,
             Self::Config => {
                 let mut invalid = backend.permits.guard.invalid_files();
                 for (_, tls) in &files.certificates {
@@ -85,7 +88,7 @@ impl Kind {
                             && !peer.is_disk_stalled
                     }
                     Self::Disk => is_disk_almost_full(peer),
-                    Self::Certificate | Self::Config => false,
+                    Self::Certificate | Self::Config | Self::Issuer => false,
                 }
         })
     }
