@@ -48,6 +48,10 @@ access:
   existingSecret: ""
   # Additional callers and issuers, in access file syntax. With existingSecret, add them to its access.toml instead.
   rules: ""
+  # Accepts the cluster's service account tokens with the audience `corndogs`, whose keys the nodes download from the API server. Set it to
+  # the `issuer` in `kubectl get --raw /.well-known/openid-configuration`, and match the accounts with `claims` in `rules`.
+  # With existingSecret, this only mounts the token and CA at /kubernetes. See docs/operations/authentication.md.
+  kubernetesIssuer: ""
 
 # Queues, limits and schedules, which a hook applies after each install, upgrade and rollback: a map such as
 # {queue: {mail: {rate-limit: 100/min}}}, or the text of a settings file. See "Queues, limits and schedules" in statefulset/README.md.
@@ -90,6 +94,8 @@ service:
   clusterIP: ""
   # May differ from ports.client.
   port: 5080
+  # Ports of sidecars, as in a service spec: [{name: sign-in, port: 4180}]. The network policy opens them to `networkPolicy.clients`.
+  extraPorts: []
   annotations: {}
   # For type LoadBalancer.
   loadBalancerClass: ""

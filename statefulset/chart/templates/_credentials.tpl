@@ -46,6 +46,16 @@ token_files = ["worker-token"]
 may = [{ roles = ["submit", "work"], queues = ["*"] }]
 
 {{ .Values.access.rules }}
+{{- with .Values.access.kubernetesIssuer }}
+
+[[issuer]]
+name = {{ quote . }}
+audience = "corndogs"
+discover = true
+keys_url = "https://kubernetes.default.svc/openid/v1/jwks"
+ca = "/kubernetes/ca.crt"
+token_file = "/kubernetes/token"
+{{- end }}
 {{ end -}}
 
 {{/* The volumes with the nodes' credentials and certificates. .rules is the suffix of the secret with the access file. */}}
@@ -65,6 +75,16 @@ may = [{ roles = ["submit", "work"], queues = ["*"] }]
       - secret:
           name: {{ include "corndogs.fullname" $root }}-{{ .rules }}
   {{- end }}
+{{- if $root.Values.access.kubernetesIssuer }}
+- name: kubernetes-issuer
+  projected:
+    defaultMode: 0440
+    sources:
+      - serviceAccountToken:
+          path: token
+      - configMap:
+          name: kube-root-ca.crt
+{{- end }}
 {{- with include "corndogs.clientTls" $root }}
 - name: client-tls
   secret:
@@ -89,6 +109,11 @@ may = [{ roles = ["submit", "work"], queues = ["*"] }]
 - name: access
   mountPath: /access
   readOnly: true
+{{- if .Values.access.kubernetesIssuer }}
+- name: kubernetes-issuer
+  mountPath: /kubernetes
+  readOnly: true
+{{- end }}
 {{- if include "corndogs.clientTls" . }}
 - name: client-tls
   mountPath: /tls/client

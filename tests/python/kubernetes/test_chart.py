@@ -11,6 +11,7 @@ from pathlib import Path
 
 import kubernetes_validate
 import pytest
+import trustme
 import yaml
 from chart import CHART, container, documents, environment_of, events, helm, helm_program, members_of, notes, render, stateful_set
 from cryptography import x509
@@ -24,6 +25,7 @@ POD_HASH = "-1234567890"
 EVERYTHING = {
     "replicas": 5,
     "nodeIds": {"2": 6},
+    "access": {"kubernetesIssuer": "https://kubernetes.default.svc.cluster.local"},
     "image": {"repository": "registry.example/corndogs", "digest": "sha256:" + "0" * 64},
     "imagePullSecrets": [{"name": "pull"}],
     "bindAddress": "[::]",
@@ -395,6 +397,19 @@ def test_backups_reach_the_admin_port_and_are_no_nodes():
 
 def decoded(secret):
     return {key: base64.b64decode(value).decode() for key, value in secret["data"].items()}
+
+
+def test_kubernetes_issuer_refers_to_mounted_files_and_accepts_claims(tmp_path):
+    issuer = "https://oidc.eks.example/id/1"
+    caller = f'[[caller]]\nname = "mail"\nclaims = [{{ iss = "{issuer}", sub = "a" }}]\nmay = []'
+    docs = documents({"access": {"kubernetesIssuer": issuer, "rules": caller}})
+    [mount] = [each for each in container(docs)["volumeMounts"] if each["name"] == "kubernetes-issuer"]
+    files = {**decoded(docs["Secret", "corndogs-access"]), **decoded(docs["Secret", "corndogs-rules"])}
+    files |= {"token": "token", "ca.crt": trustme.CA().cert_pem.bytes().decode()}
+    for name, content in files.items():
+        (tmp_path / name).write_text(content.replace(f'"{mount["mountPath"]}/', '"'), encoding="utf-8")
+    subprocess.run([BINARY, "access", "check", tmp_path / "rules.toml"], check=True, env=environment())
+    assert "serviceAccountToken" not in str(stateful_set(documents()))
 
 
 def test_the_access_file_knows_the_tokens(tmp_path):

@@ -135,6 +135,21 @@ class Namespace:
         finally:
             self.supervise = supervise
 
+    def issuer(self):
+        """The issuer of the cluster's service account tokens."""
+        ran = self.kubectl("get", "--raw", "/.well-known/openid-configuration", check=False)
+        if ran.returncode:
+            pytest.skip("optional: the API server's --service-account-issuer is not an https URL")
+        return json.loads(ran.stdout)["issuer"]
+
+    def account_token(self, *options):
+        return self.kubectl("create", "token", "default", *options).stdout.strip()
+
+    def account_rules(self):
+        """An access file's entry, which lets the namespace's default service account submit."""
+        claims = f'iss = "{self.issuer()}", "kubernetes.io.namespace" = "{self.name}"'
+        return f'[[caller]]\nname = "shop"\nclaims = [{{ {claims} }}]\nmay = [{{ roles = ["submit"], queues = ["mail"] }}]\n'
+
     def deployed_revision(self):
         return max(each["revision"] for each in self.history() if each["status"] == "deployed")
 

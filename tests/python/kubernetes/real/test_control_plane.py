@@ -2,12 +2,15 @@
 
 import base64
 import json
+import os
+import subprocess
 from pathlib import Path
 
 import pytest
 from chart import CHART
 from control_plane import Release
 from kube import NODES, RELEASE_0_1_0, Namespace, backup_claim, extract_earlier_chart, own_namespace, wait_for
+from servers import BINARY, environment
 
 TLS = {"tls": {"certificates": "chart"}}
 BACKUPS = {"backup": {"volumeClaim": "backups"}, "topologySpread": {"hostname": "ScheduleAnyway"}}
@@ -232,3 +235,24 @@ def test_install_with_a_restore_starts_no_node_before_the_verification(release, 
     namespace.create(backup_claim())
     release.reject(BACKUPS, RESTORE, failing="verify")
     assert (release.hook("verify").replicas, release.stateful_set()) == (None, None)
+
+
+@pytest.mark.skipif(not os.path.exists(BINARY), reason="optional: there is no release build, and CORNDOGS_BIN is not set")
+def test_local_server_discovers_the_keys_of_service_accounts(namespace, start, tmp_path):
+    issuer = namespace.issuer()
+    cluster = json.loads(namespace.kubectl("config", "view", "--minify", "--flatten", "-o", "json").stdout)["clusters"][0]["cluster"]
+    (tmp_path / "ca.crt").write_bytes(base64.b64decode(cluster["certificate-authority-data"]))
+    (tmp_path / "token").write_text("not-a-token")
+    # Only the named cluster may be contacted.
+    keys_url = "" if issuer == cluster["server"] else f'keys_url = "{cluster["server"]}/openid/v1/jwks"'
+    settings = f'name = "{issuer}"\naudience = "corndogs"\ndiscover = true\nca = "ca.crt"\ntoken_file = "token"\n{keys_url}'
+    (tmp_path / "access").write_text(f"{namespace.account_rules()}[[issuer]]\n{settings}")
+    server = start("--access", tmp_path / "access")
+    wait_for("the API server's rejection", lambda: "HTTP status 401" in server.stderr(), 60, interval=0.1)
+    (tmp_path / "token").write_text(namespace.account_token())
+    wait_for("the keys", lambda: "downloaded the signing keys" in server.stderr(), 90, interval=0.1)
+    submit = [BINARY, "task", "submit", "-q", "mail", "--payload", "x", "-a", f"127.0.0.1:{server.port}"]
+    for options, error in [(("--audience", "corndogs"), ""), ((), "audience")]:
+        (tmp_path / "shown").write_text(namespace.account_token(*options))
+        ran = subprocess.run([*submit, "--token-file", tmp_path / "shown"], env=environment(), capture_output=True, text=True)
+        assert bool(ran.returncode) == bool(error) and error in ran.stderr, ran.stderr

@@ -2,6 +2,7 @@
 
 import re
 import secrets
+import subprocess
 import tomllib
 
 import pytest
@@ -51,6 +52,20 @@ def test_fresh_install_with_tls(table):
         release.deploy({"tls": {"certificates": "chart"}, "backup": {"volumeClaim": ""}})
         release.settle()
         release.helm("test")
+
+
+def test_service_account_tokens(table):
+    with own_namespace() as namespace, table.step("Fresh install with `kubernetesIssuer`", namespace):
+        release = Release(namespace)
+        access = {"kubernetesIssuer": namespace.issuer(), "rules": namespace.account_rules()}
+        release.deploy({"access": access, "replicas": 1, "backup": {"volumeClaim": ""}})
+        release.settle(1)
+        submit = ("/corndogs", "task", "submit", "-q", "mail", "--payload", "x", "--token-file", "/dev/stdin")
+        for options, error in [(("--audience", "corndogs"), ""), ((), "audience")]:
+            command = namespace.command("exec", "-i", "corndogs-0", "--", *submit)
+            token = namespace.account_token(*options)
+            ran = subprocess.run(command, input=token, env=namespace.environment, capture_output=True, text=True, timeout=PATIENCE)
+            assert bool(ran.returncode) == bool(error) and error in ran.stderr, ran.stderr
 
 
 def test_first_install(step, release, tmp_path):
