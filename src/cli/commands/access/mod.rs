@@ -107,8 +107,9 @@ impl CheckAccessFile {
         let included = IncludedFiles::default();
         let read = load_rules(&named, text.as_bytes(), &included, MissingFiles::Reject);
         let read = read.map_err(|reason| file_error(&self.file, &reason))?;
-        if !read.doubts.is_empty() {
-            return Err(file_error(&self.file, &read.doubts.join("\n")));
+        let problems = [read.doubts, read.ignored].concat();
+        if !problems.is_empty() {
+            return Err(file_error(&self.file, &problems.join("\n")));
         }
         Ok(text_output("the access file is valid\n".to_owned()))
     }
