@@ -4,6 +4,7 @@ import { PageContext, SLOW_POLL_MS, call, live, pause, usePolled } from "./core/
 import { ErrorBanner, link } from "./core/components.js";
 import { clock, isUtc, sentence, showUtc, zone } from "./core/format.js";
 import { escapeControls, html } from "./core/html.js";
+import { LockoutBanner, useLockout } from "./core/lockout.js";
 import { navigate } from "./core/navigation.js";
 import { Search } from "./core/search.js";
 import { loadSettings, settings } from "./core/settings.js";
@@ -100,14 +101,15 @@ function RefreshControls() {
 const STALE_AFTER_MS = 3000;
 
 /** Warns about stale data, which must not look current. */
-function StaleWarning() {
+function StaleWarning({ lockout }) {
   const { main } = useContext(PageContext);
   const answers = useLive().filter(answer => answer.main === main);
-  const old = answers.filter(({ error, at }) => error && Date.now() - at > STALE_AFTER_MS);
-  const isGone = old.some(({ error }) => error.code === "offline");
+  const old = answers.filter(({ error, at }) => lockout || (error && Date.now() - at > STALE_AFTER_MS));
+  const isGone = old.some(({ error }) => error?.code === "offline");
   useEffect(() => { main.classList.toggle("old", old.length > 0); main.classList.toggle("gone", isGone); });
-  if (!old.length) return null;
   const since = Math.min(...old.map(({ at }) => at));
+  if (lockout) return html`<${LockoutBanner} lockout=${lockout} since=${since} />`;
+  if (!old.length) return null;
   return html`<p class="bar" role="alert"><b>${sentence(old[0].error.message)}</b> ${old.length < answers.length && !isGone ? "Some of the data" : "The data"} shown is from ${clock(since)} and may be out of date.</p>`;
 }
 
@@ -116,7 +118,8 @@ function App() {
   const [first] = useState(location.hash);
   const [, turn] = useState(0);
   const me = usePolled(async () => { await Promise.all([tokenReady, loadSettings()]); return call("WhoAmI"); }, [], SLOW_POLL_MS);
-  const isUnauthenticated = me.error?.code === "unauthenticated";
+  const lockout = useLockout(me);
+  const isUnauthenticated = !lockout && me.error?.code === "unauthenticated";
   useEffect(() => {
     const listeners = [["hashchange", () => setAt(navigate())], ["popstate", () => setAt(navigate())], ["storage", () => turn(turns => turns + 1)]];
     for (const listener of listeners) addEventListener(...listener);
@@ -136,9 +139,11 @@ function App() {
     at.main.ariaLabel = name;
     // Wait for the result of authentication: without a valid token, every further call would be rejected, too.
     if (!me.data && !me.error) return;
+    // After access has ended, only a page that was already open has anything to show.
+    at.wasOpened ||= !lockout;
     render(html`<${PageContext.Provider} value=${{ main: at.main, may }}>
-      <${StaleWarning} />${me.data?.isUnguarded && html`<p class="bar">Authentication is disabled. Any client that can connect may submit and claim tasks. Enable it with --access FILE.</p>`}
-      ${isUnauthenticated ? html`<${SignIn} why=${me.error.message} done=${me.again} />` : html`<${Page} ...${at} may=${may} />`}</${PageContext.Provider}>`, at.main);
+      <${StaleWarning} lockout=${lockout} />${me.data?.isUnguarded && html`<p class="bar">Authentication is disabled. Any client that can connect may submit and claim tasks. Enable it with --access FILE.</p>`}
+      ${isUnauthenticated ? html`<${SignIn} why=${me.error.message} done=${me.again} />` : at.wasOpened && html`<${Page} ...${at} may=${may} />`}</${PageContext.Provider}>`, at.main);
   });
   return html`<div class="masthead"><div class="brand"><h1><a href="#/">Corndogs</a></h1><p>${settings.cluster && `Cluster ${settings.cluster}`}</p></div><${Search} />
       <span class="who">${me.data?.name && `signed in as ${me.data.name} · `}${me.data && `node ${me.data.nodeId} · ${me.data.version}`}</span>

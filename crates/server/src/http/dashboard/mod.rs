@@ -40,10 +40,12 @@ files! {
     SCRIPT "cluster/audit.js";
     SCRIPT "cluster/cluster.js";
     SCRIPT "cluster/workers.js";
+    SCRIPT "core/access.js";
     SCRIPT "core/api.js";
     SCRIPT "core/components.js";
     SCRIPT "core/format.js";
     SCRIPT "core/html.js";
+    SCRIPT "core/lockout.js";
     SCRIPT "core/navigation.js";
     SCRIPT "core/search.js";
     SCRIPT "core/settings.js";

@@ -1,5 +1,6 @@
 // The client for the public HTTP/JSON API, and polling.
 import { createContext, useCallback, useContext, useEffect, useRef, useState } from "../vendor/preact-htm.js";
+import { SIGNED_OUT, explainLockout, isSignInDemand } from "./access.js";
 import { token } from "./token.js";
 
 const SERVICES = [
@@ -11,7 +12,7 @@ const REFRESH_MS = 2000;
 /** A partitioned node does not even reject connections, so it counts as unreachable after this timeout. */
 const TIMEOUT_MS = 20000;
 
-/** A failed call. `code` is the gRPC status in lower case, or `offline` if there was no response. */
+/** A failed call. `code` is the gRPC status in lower case, `offline` if there was no response, or `SIGNED_OUT`. */
 export class ApiError extends Error {
   constructor(code, message) {
     super(message);
@@ -19,16 +20,33 @@ export class ApiError extends Error {
   }
 }
 
-async function post(method, type, body) {
+/** Whether oauth2-proxy forwards the calls. It holds them while it waits for the identity provider. */
+let hasSignInProxy = false;
+
+/** Fetches a successful response, or throws an ApiError. A proxy's redirect to its sign-in page is not followed. */
+export async function send(path, options = {}) {
+  // With this header, sign-in proxies respond with 401 instead of starting a sign-in that would disturb one in another tab.
+  const headers = { accept: "application/json", ...options.headers };
+  const response = await fetch(path, { ...options, headers, redirect: "manual" }).catch(() => {
+    throw new ApiError("offline", "this node is not responding");
+  });
+  hasSignInProxy ||= response.headers.has("gap-auth");
+  if (response.ok) return response;
+  const { code, message } = (await response.json().catch(() => null)) ?? {};
+  if (typeof code === "string") throw new ApiError(code, message);
+  if (isSignInDemand(response)) throw new ApiError(SIGNED_OUT, "a proxy rejected the request; you may need to sign in again");
+  throw new ApiError("unknown", `the server responded with HTTP status ${response.status}`);
+}
+
+function post(method, type, body) {
   const [service] = SERVICES.find(([, methods]) => methods.includes(method)) ?? ["corndogs.v1alpha1.CorndogsService"];
   const headers = { "content-type": type };
   if (token()) headers.authorization = `Bearer ${token()}`;
-  const response = await fetch(`${service}/${method}`, { method: "POST", headers, body }).catch(() => {
-    throw new ApiError("offline", "this node is not responding");
+  return send(`${service}/${method}`, { method: "POST", headers, body }).catch(error => {
+    // WhoAmI decides whether access has ended, because a firewall may reject a single call.
+    if (method !== "WhoAmI" && explainLockout(error, Boolean(token()))) live.dispatchEvent(new Event("stranger"));
+    throw error;
   });
-  if (response.ok) return response;
-  const { code = "unknown", message } = await response.json().catch(() => ({ message: `the server responded with HTTP status ${response.status}` }));
-  throw new ApiError(code, message);
 }
 
 /** Makes a call and returns its response. Unset fields are omitted, and 64-bit numbers are strings. */
@@ -83,8 +101,8 @@ export async function downloadBackup() {
   await call("NoteBackup", { ageMs: Math.ceil(performance.now() - began), bytes: file.size, place: `${name}, downloaded in a browser` });
 }
 
-/** For each displayed response, when it arrived and why its refresh failed; and whether refreshing is paused. */
-export const live = Object.assign(new EventTarget(), { answers: new Map(), isPaused: false });
+/** For each displayed response, when it arrived and why its refresh failed; and whether refreshing is paused, or access has ended. */
+export const live = Object.assign(new EventTarget(), { answers: new Map(), isPaused: false, isLockedOut: false });
 /** Data that is polled this rarely is not live data, and does not affect the page's "Updated" time. */
 export const SLOW_POLL_MS = 60000;
 
@@ -96,7 +114,7 @@ export function pause(isPaused) {
 /** The element of the enclosing page, and the user's permissions. */
 export const PageContext = createContext({ main: document.body, may: () => false });
 
-const timeout = () => new Promise((_, refuse) => { setTimeout(() => refuse(new ApiError("offline", "this node is not responding")), TIMEOUT_MS); });
+const timeout = () => new Promise((_, refuse) => { setTimeout(() => refuse(new ApiError("offline", `this node ${hasSignInProxy ? "or the identity provider " : ""}is not responding`)), TIMEOUT_MS); });
 
 /**
  * Polls while the page is visible and refreshing is not paused. `of` identifies the query that a response belongs to. If a refresh of live
@@ -124,7 +142,7 @@ export function usePolled(ask, keys, everyMs = REFRESH_MS, { loadsHidden } = {})
     const [asked, isLiveData] = [JSON.stringify(keys), everyMs < SLOW_POLL_MS];
     const of = `${turn} ${asked}`;
     const fail = error => {
-      const isUnauthenticated = error.code === "unauthenticated";
+      const isUnauthenticated = error.code === "unauthenticated" && !explainLockout(error, Boolean(token()));
       // Each unauthenticated call adds an audit record, so stop polling, except to check whether a previously valid token works again.
       isOver = isUnauthenticated && (isLiveData || !last.current.at);
       last.current.error = error;
@@ -138,6 +156,8 @@ export function usePolled(ask, keys, everyMs = REFRESH_MS, { loadsHidden } = {})
       clearTimeout(timer);
       if (document.hidden && !(loadsHidden && isFirst)) return;
       if (isOver || !main.isConnected || (live.isPaused && !isFirst)) return;
+      // Only WhoAmI polls outside of a page.
+      if (live.isLockedOut && main !== document.body) return;
       isFirst = false;
       const began = performance.now();
       let pause = everyMs;

@@ -1,10 +1,11 @@
 // The server's options for the dashboard, and the masking of payload fields (--mask-fields).
-import { ApiError } from "./api.js";
+import { explainLockout } from "./access.js";
+import { ApiError, send } from "./api.js";
 
 export const settings = {};
 
-export const loadSettings = () => fetch("settings.json").then(response => response.json()).then(found => Object.assign(settings, found), () => {
-  throw new ApiError("offline", "this node is not responding");
+export const loadSettings = () => send("settings.json").then(response => response.json()).then(found => Object.assign(settings, found), error => {
+  throw explainLockout(error, false) ? error : new ApiError("offline", "this node is not responding");
 });
 
 /** A string may lack its closing quote, because lists truncate payloads. */
