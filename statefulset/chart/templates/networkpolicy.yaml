@@ -36,6 +36,10 @@ spec:
     {{- end }}
     - ports:
         - port: grpc
+        {{- range .Values.service.extraPorts }}
+        - port: {{ .targetPort | default .port | toJson }}
+          protocol: {{ .protocol | default "TCP" }}
+        {{- end }}
       {{- with .Values.networkPolicy.clients }}
       from:
         {{- toYaml . | nindent 8 }}

@@ -33,3 +33,6 @@ spec:
       {{- if not (include "corndogs.clientTls" .) }}
       appProtocol: kubernetes.io/h2c
       {{- end }}
+    {{- with .Values.service.extraPorts }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
