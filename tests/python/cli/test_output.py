@@ -61,6 +61,21 @@ def test_terminal_shows_arguments_first_and_one_word_for_each_action(sh: Shell) 
     assert fields(on_terminal(sh, f"task cancel {uuid}"))["status"] == "canceled"
 
 
+def test_fields_of_a_requeued_and_completed_task_are_explained_only_on_a_terminal(sh: Shell) -> None:
+    uuid = sh.submit("--max-attempts 1 --claim-timeout 30s")
+    sh("task claim -q mail")
+    sh(f"task fail {uuid} --message 502")
+    assert {"attempt": "1", "last_error": "502"}.items() <= fields(on_terminal(sh, f"task get {uuid}")).items()
+    sh(f"task requeue {uuid}")
+    sh("task claim -q mail")
+    sh(f"task complete {uuid}")
+    piped, shown = fields(sh.text(f"task get {uuid}")), fields(on_terminal(sh, f"task get {uuid}"))
+    assert [piped[name] for name in ("timeout", "attempt", "last_error")] == ["30s", "2", "502"]
+    assert shown["timeout"] == "30s (lease duration)"
+    assert shown["attempt"] == "2 (counts every claim, not only failures)"
+    assert shown["last_error"] == "502 (before the task was completed)"
+
+
 def test_tables_have_a_size_column_only_on_a_terminal(sh: Shell) -> None:
     sh("task submit -q mail --payload hello")
     for line in ["queue list", "overview"]:

@@ -6,6 +6,7 @@ mod bulk_failover;
 pub mod bulk_operation;
 pub mod celery;
 pub mod claimed_task;
+mod field_notes;
 pub mod list_and_history;
 pub mod log_deletion;
 mod logs;

@@ -10,7 +10,7 @@ use corndogs_console::notice::{print_note, print_warnings};
 use super::lookup::TaskLookup;
 use super::rerun::describe_retention;
 use super::wait_for_result::{self, RESULT_NOT_KEPT, WaitFlags};
-use super::{celery, no_op_reasons, wait_reasons};
+use super::{celery, field_notes, no_op_reasons, wait_reasons};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService, parse_deadline};
 use crate::cli::flags::filter::DEAD;
 use crate::cli::flags::request_fields::{ClaimFlags, FUNCTION_KEY, SubmitFlags, parse_future_time};
@@ -222,6 +222,7 @@ fn task_fields(response: &GetTaskResponse) -> Vec<(&'static str, String)> {
         celery::add_fields(&mut fields, task, details);
     }
     if is_terminal() {
+        field_notes::add_notes(&mut fields, task, &response.status);
         let function = task.metadata.get(FUNCTION_KEY);
         fields.extend(function.map(|name| ("function", escape_control(name))));
         let first = [
