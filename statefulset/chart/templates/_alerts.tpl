@@ -141,11 +141,11 @@ groups:
             An application that used to submit or claim tasks is being denied. `corndogs overview` names the caller and the cause, and `corndogs audit` shows its address.
             Restore its token or role in the access file, or give it the new token. If the revocation was intended, stop the application.
       - alert: CorndogsIssuerKeysStale
-        expr: max by (namespace, job, issuer) (corndogs_issuer_keys_stale) > 0
+        expr: max by (namespace, job) (corndogs_issuer_keys_stale) > 0
         labels:
           severity: warning
         annotations:
-          summary: A node of [[ $labels.job ]] cannot download the signing keys of [[ $labels.issuer ]].
+          summary: A node of [[ $labels.job ]] cannot download the signing keys of a JWT issuer.
           runbook: >-
             The node uses its stored keys for 24 hours after the last successful download, and then rejects that issuer's JWTs.
             `corndogs overview` and the node's log name the issuer and the cause.

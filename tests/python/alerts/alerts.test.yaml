@@ -170,14 +170,14 @@ tests:
   - name: two nodes cannot download an issuer's keys
     interval: 1m
     input_series:
-      - {series: 'corndogs_issuer_keys_stale{job="c",instance="1",issuer="https://login.example"}', values: '0x4 1x5 0x10'}
-      - {series: 'corndogs_issuer_keys_stale{job="c",instance="2",issuer="https://login.example"}', values: '0x6 1x3 0x10'}
+      - {series: 'corndogs_issuer_keys_stale{job="c",instance="1"}', values: '0x4 1x5 0x10'}
+      - {series: 'corndogs_issuer_keys_stale{job="c",instance="2"}', values: '0x6 1x3 0x10'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
       - expr: ALERTS{alertstate="firing"}
         eval_time: 8m
         exp_samples:
-          - {labels: 'ALERTS{alertname="CorndogsIssuerKeysStale",alertstate="firing",issuer="https://login.example",job="c",severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="CorndogsIssuerKeysStale",alertstate="firing",job="c",severity="warning"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 15m, exp_samples: []}
 
   - name: a reload fails briefly on one node, and permanently on another

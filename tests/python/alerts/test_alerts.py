@@ -34,6 +34,7 @@ DISK_BYTES = 512 << 20
 SIMULATED_ALERTS = {
     "CorndogsStatesDiffer",
     "CorndogsClockIsWrong",
+    "CorndogsIssuerKeysStale",
     "CorndogsReplicationStalled",
     "CorndogsRetentionAtRisk",
     "CorndogsValuesDamaged",

@@ -13,7 +13,7 @@ import pytest
 import trustme
 from issuers import DOCUMENT, KEYS, Issuer, Key
 from polling import until
-from servers import BINARY, PATIENCE, Cluster, Server, environment
+from servers import BINARY, PATIENCE, Cluster, Server, environment, metric
 from test_notification_scenarios import Stage
 from test_notifications import advance_until, history, run, serve_webhook
 from test_on_call import Node
@@ -119,6 +119,7 @@ def test_stored_keys_outlast_a_restart_for_a_day_and_an_incident_comes_first(iss
         advance_until(stage.clock, lambda: "issuer opened" in webhook.events())
         [incident] = [one for one in history(stage.node) if one["kind"] == "issuer"]
         assert issuer.url in incident["text"] and "refused" in incident["text"]
+        until(lambda: metric(server.http_port, "corndogs_issuer_keys_stale") == 1)
         assert status(server, issuer.token()) == 200
         stage.clock.advance(24 * 3600)
         until(lambda: status(server, issuer.token()) == 503)

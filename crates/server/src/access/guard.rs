@@ -1,6 +1,6 @@
 //! The current access rules, and the resource usage of the callers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -105,11 +105,7 @@ impl AccessGuard {
 
     /// Describes the first issuer whose keys have failed to download for too long.
     pub fn issuer_problem(&self) -> Option<String> {
-        let rules = self.rules.borrow();
-        rules
-            .issuers
-            .iter()
-            .find_map(|issuer| issuer.discovered()?.problem())
+        issuer_problems(&self.rules.borrow()).next()
     }
 
     fn from_receiver(rules: watch::Receiver<Arc<AccessRules>>) -> Self {
@@ -218,17 +214,16 @@ async fn watch_rules(
             .map(Issuer::current_keys)
             .collect::<Vec<_>>()
     };
-    let mut reported = BTreeSet::new();
     let mut read = file.cached();
     let mut read_keys = keys(&read).await;
     while !tell.is_closed() {
         record_reload_failures(&file, &mut failures.lock());
+        ::metrics::gauge!("corndogs_issuer_keys_stale").set(issuer_problems(&read).count() as f64);
         tokio::time::sleep(RELOAD_INTERVAL).await;
         let newest = file.current().await;
         if let Some(state_dir) = state_dir.get() {
             start_discovery(&newest, state_dir).await;
         }
-        record_issuer_problems(&newest, &mut reported);
         let newest_keys = keys(&newest).await;
         if !Arc::ptr_eq(&read, &newest) || !are_same_keys(&read_keys, &newest_keys) {
             // Publish a copy, because versions of the rules are compared by pointer.
@@ -244,22 +239,9 @@ async fn start_discovery(rules: &AccessRules, state_dir: &Path) {
     }
 }
 
-/// `reported` has the issuers that have a series, which is reset to 0 if the issuer is removed.
-fn record_issuer_problems(rules: &AccessRules, reported: &mut BTreeSet<String>) {
-    let discovered = |issuer: &&Issuer| issuer.discovered().is_some();
-    reported.extend(
-        rules
-            .issuers
-            .iter()
-            .filter(discovered)
-            .map(|issuer| issuer.name.clone()),
-    );
-    for name in &*reported {
-        let issuer = rules.issuers.iter().find(|issuer| issuer.name == *name);
-        let problem = issuer.and_then(|issuer| issuer.discovered()?.problem());
-        ::metrics::gauge!("corndogs_issuer_keys_stale", "issuer" => name.clone())
-            .set(f64::from(u8::from(problem.is_some())));
-    }
+fn issuer_problems(rules: &AccessRules) -> impl Iterator<Item = String> {
+    let discovered = rules.issuers.iter().filter_map(Issuer::discovered);
+    discovered.filter_map(|keys| keys.problem())
 }
 
 /// Updates the metric for the access file and the files that it refers to. `failures` is the result of the previous call:

@@ -32,7 +32,7 @@ fn describe_safeguards() {
     );
     describe_gauge!(
         "corndogs_issuer_keys_stale",
-        "1 while downloads of a JWT issuer's signing keys have failed for 15 minutes, or for one minute if JWTs are rejected as a result, else 0"
+        "JWT issuers whose signing keys have failed to download for 15 minutes, or for one minute if JWTs are rejected as a result"
     );
     describe_gauge!(
         "corndogs_config_reload_failed",
