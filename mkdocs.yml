@@ -114,7 +114,9 @@ nav:
       - operations/tracing.md
       - operations/scaling.md
       - operations/autoscaling.md
+      - operations/security.md
       - operations/authentication.md
+      - operations/single-sign-on.md
       - operations/tls.md
       - operations/proxies.md
       - operations/backups.md
@@ -130,6 +132,16 @@ nav:
       - reference/metrics.md
       - reference/errors.md
       - reference/limits.md
+      - rules/attempts.md
+      - rules/queues.md
+      - rules/workflows.md
+      - rules/integrations.md
+      - rules/permissions.md
+      - rules/incidents.md
+      - rules/resources.md
+      - rules/recovery.md
+      - rules/installation.md
+      - rules/chart.md
       - CHANGELOG.md
   - Design:
       - design/guarantees.md

@@ -206,7 +206,7 @@ async fn brief_read_errors_cost_nothing_although_the_log_has_only_one_of_the_pay
     assert_eq!(api.claim_tasks(claim(), 100).await.unwrap().len(), 11);
 }
 
-/// The procedure in docs/operations/capacity.md.
+/// The procedure in docs/operations/security.md.
 #[tokio::test]
 async fn restore_into_an_empty_directory_erases_deleted_payloads() {
     let (mut server, _) = with_tasks().await;

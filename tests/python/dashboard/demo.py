@@ -22,7 +22,7 @@ from servers import Cluster
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     scenario = parser.add_mutually_exclusive_group()
-    scenario.add_argument("--healthy", action="store_true", help="one queue without incidents, as in the README")
+    scenario.add_argument("--healthy", action="store_true", help="one queue without incidents")
     scenario.add_argument("--outage", action="store_true", help="a payment service fails, in place of the late mails")
     parser.add_argument(
         "--payments", metavar="N", type=int, default=3000, help="so many fail; on the real day, it was 60000"

@@ -1,4 +1,4 @@
-"""A queue whose workers keep up with a varying load, for the README's screenshot."""
+"""A queue whose workers keep up with a varying load, for the manual's screenshot."""
 
 import functools
 import math
