@@ -1,6 +1,7 @@
 """Key discovery for OpenID issuers, with an issuer on loopback."""
 
 import contextlib
+import http.client
 import http.server
 import json
 import socket
@@ -158,6 +159,30 @@ def test_token_goes_to_no_other_host_without_a_private_ca_and_keys_url_skips_the
         until(lambda: status(server, issuer.token(direct.keys[0])) == 200)
         assert {path for path, _ in direct.requests} == {KEYS}
         assert status(server, issuer.token()) != 200
+
+
+def test_removed_issuer_is_not_contacted_although_an_idle_connection_remains(start, issuer, clock, tmp_path):
+    server = start(issuer.access_file(tmp_path), clock=clock)
+    with Issuer(now=clock.now) as successor, contextlib.closing(http.client.HTTPConnection("127.0.0.1", server.port)) as idle:
+        headers = {"content-type": "application/json", "authorization": f"Bearer {issuer.token()}"}
+        idle.request("POST", "/corndogs.v1alpha1.CorndogsService/GetQueues", "{}", headers)
+        assert idle.getresponse().status == 200
+        successor.access_file(tmp_path)
+        until(lambda: status(server, successor.token()) == 200)
+        before = issuer.downloads()
+        for count in (successor.downloads() + 1, successor.downloads() + 2):
+            clock.advance(3600)
+            until(lambda count=count: successor.downloads() >= count)
+        assert issuer.downloads() == before
+
+
+@pytest.mark.slow
+def test_worker_whose_key_is_never_published_is_reported(issuer, tmp_path):
+    with serve_webhook() as webhook, Stage(tmp_path / "node", webhook, (issuer.access_file(tmp_path),)) as stage:
+        issuer.now, unpublished = stage.clock.now, Key()
+        assert status(stage.server, issuer.token(), "GetNextTask") == 200
+        [(_, line)] = stage.play([lambda *_: status(stage.server, issuer.token(unpublished), "GetNextTask")], 3)
+        assert "GetNextTask calls of shop are being rejected: the signing keys" in line
 
 
 def test_download_uses_the_https_proxy(tmp_path, monkeypatch):

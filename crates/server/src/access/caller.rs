@@ -9,6 +9,9 @@ use super::jwt::Claims;
 use super::roles::{Grant, QueuePattern, Role, RoleScope};
 use crate::proto::durable;
 
+/// Joins the names of the callers whose roles a JWT combines.
+pub const NAME_SEPARATOR: &str = " + ";
+
 /// A user or service, independent of the credential that it presents. Limits, idempotency keys and worker sessions are
 /// scoped to its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +78,11 @@ impl Caller {
         if matching.len() > 1 {
             let names: Vec<_> = matching.iter().filter_map(|part| part.name()).collect();
             let grants = matching.iter().flat_map(|part| part.grants.clone());
-            caller = Self::new(Ok(names.join(" + ")), grants.collect(), caller.limits);
+            caller = Self::new(
+                Ok(names.join(NAME_SEPARATOR)),
+                grants.collect(),
+                caller.limits,
+            );
             caller.parts = matching;
         }
         caller.subject = Some(claims.subject().to_owned());

@@ -2,6 +2,9 @@
 
 use super::roles::Role;
 
+/// The text of [`AccessDenied::KeysUnavailable`].
+pub const KEYS_UNAVAILABLE: &str = "the signing keys of the JWT issuer are unavailable on this node, or don't include this JWT's key yet; nothing was done";
+
 /// The reason why a call is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessDenied {
@@ -27,9 +30,7 @@ pub enum AccessDenied {
     },
     /// The node may lack the JWT's key only because it could not download the issuer's keys yet. Released clients match
     /// "nothing was done".
-    #[error(
-        "the signing keys of the JWT issuer are unavailable on this node, or don't include this JWT's key yet; nothing was done"
-    )]
+    #[error("{KEYS_UNAVAILABLE}")]
     KeysUnavailable,
     /// The JWT is valid, but its claims match no caller in the access file.
     #[error("permission denied: no caller in the access file matches the JWT claims of {subject}")]

@@ -172,15 +172,16 @@ impl AccessGuard {
         }
     }
 
-    /// Returns whether a download of the issuer's keys has ended.
+    /// Returns whether the issuer's keys are discovered, and so may have changed since the JWT was checked.
     async fn wait_for_keys(&self, authorization: Option<&[u8]>) -> bool {
         let rules = self.rules.borrow().clone();
         let token = authorization.and_then(jwt::from_header);
         let issuer = token.and_then(|token| jwt::claimed_issuer(token, &rules.issuers));
-        match issuer.and_then(Issuer::discovered) {
-            Some(keys) => keys.wait_for_download().await,
-            None => false,
-        }
+        let Some(keys) = issuer.and_then(Issuer::discovered) else {
+            return false;
+        };
+        keys.wait_for_download().await;
+        true
     }
 
     /// Whether the named caller is still allowed to submit tasks to a queue.
@@ -221,6 +222,7 @@ async fn watch_rules(
         ::metrics::gauge!("corndogs_issuer_keys_stale").set(issuer_problems(&read).count() as f64);
         tokio::time::sleep(RELOAD_INTERVAL).await;
         let newest = file.current().await;
+        stop_removed_issuers(&read, &newest);
         if let Some(state_dir) = state_dir.get() {
             start_discovery(&newest, state_dir).await;
         }
@@ -236,6 +238,15 @@ async fn watch_rules(
 async fn start_discovery(rules: &AccessRules, state_dir: &Path) {
     for keys in rules.issuers.iter().filter_map(Issuer::discovered) {
         keys.start(state_dir).await;
+    }
+}
+
+fn stop_removed_issuers(earlier: &AccessRules, newest: &AccessRules) {
+    for keys in earlier.issuers.iter().filter_map(Issuer::discovered) {
+        let mut current = newest.issuers.iter().filter_map(Issuer::discovered);
+        if !current.any(|current| Arc::ptr_eq(current, keys)) {
+            keys.stop();
+        }
     }
 }
 

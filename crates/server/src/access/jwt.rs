@@ -21,6 +21,8 @@ const CLOCK_SKEW_S: u64 = 10;
 const UNKNOWN_KEY: &str = "its signature does not match any of the issuer's keys";
 /// Providers sign these with the same keys and audience as ID tokens, but they are not credentials (RFC 8725, 3.11).
 const EVENT_TYPES: [&str; 2] = ["logout+jwt", "secevent+jwt"];
+/// Identifies a logout token, whose type is optional (OpenID Connect Back-Channel Logout, 2.4).
+const LOGOUT_EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
 
 /// A trusted token issuer.
 #[derive(Clone)]
@@ -225,7 +227,25 @@ fn to_claims(values: Map<String, Value>) -> Result<Claims, AccessDenied> {
         let why = "the claims exp and nbf must be numbers";
         return Err(AccessDenied::BadJwt { why });
     };
-    let left_s = expires_s - clock::wall_ns() as f64 / 1e9;
+    let now_s = clock::wall_ns() as f64 / 1e9;
+    // The library also ignores a timestamp that doesn't fit an integer.
+    if time("nbf")
+        .flatten()
+        .is_some_and(|starts_s| starts_s > now_s + CLOCK_SKEW_S as f64 + 1.0)
+    {
+        return Err(AccessDenied::BadJwt {
+            why: "it is not valid yet",
+        });
+    }
+    if values
+        .get("events")
+        .is_some_and(|events| events.get(LOGOUT_EVENT).is_some())
+    {
+        return Err(AccessDenied::BadJwt {
+            why: "it is a logout token",
+        });
+    }
+    let left_s = expires_s - now_s;
     let left = Duration::try_from_secs_f64(left_s).unwrap_or_default();
     Ok(Claims {
         values,

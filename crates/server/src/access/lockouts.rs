@@ -18,7 +18,7 @@ const MINUTE_NS: i64 = 60_000_000_000;
 const MIN_DENIALS: u64 = 3;
 /// Denials that are further apart are unrelated if their credential was accepted in between.
 const MAX_GAP_NS: i64 = 3 * MINUTE_NS;
-/// An unknown token can replace a caller's within this time after its last call from the same address.
+/// An unknown credential can replace a caller's within this time after its last call from the same address.
 const REPLACEMENT_NS: i64 = 10 * MINUTE_NS;
 const MAX_CALLERS: usize = 10_000;
 /// For each caller. The newest are kept.
@@ -110,7 +110,7 @@ impl History {
         }
     }
 
-    /// A JWT names its subject, so all its renewals count as one replacement, however late they come.
+    /// A JWT names its subject, so all its renewals count as one replacement.
     fn replacement_denials(&mut self, call: TaskCall) -> Option<&mut Denials> {
         let source = self.source_of(call)?;
         let Fingerprint { exact, identity } = call.credential;
@@ -120,7 +120,7 @@ impl History {
             .as_ref()
             .is_none_or(|it| it.0 != credential)
         {
-            if identity.is_none() && call.at_ns - source.last_accepted.at_ns > REPLACEMENT_NS {
+            if call.at_ns - source.last_accepted.at_ns > REPLACEMENT_NS {
                 return None;
             }
             source.replacement = Some((credential, Denials::default()));
@@ -168,12 +168,17 @@ impl Lockouts {
         }
         let known = self.callers.iter_mut().find_map(|(name, history)| {
             let has_lasted = history.denials_of(call.credential.exact)?.add(call.at_ns);
+            if call.credential.identity.is_some() {
+                // The JWT's renewal may come much later.
+                history.replacement_denials(call);
+            }
             Some(has_lasted.then(|| name.clone()))
         });
         let locked_out = match (known, caller) {
             (Some(name), _) => name,
-            (None, Some(_)) => None,
-            (None, None) => self.callers.iter_mut().find_map(|(name, history)| {
+            // A renewed JWT may have become another caller, for example by losing a group.
+            (None, Some(_)) if call.credential.identity.is_none() => None,
+            (None, _) => self.callers.iter_mut().find_map(|(name, history)| {
                 history
                     .replacement_denials(call)?
                     .add(call.at_ns)

@@ -26,7 +26,7 @@ pub mod token;
 
 pub use caller::Caller;
 pub use client_info::{AuthRequirement, ClientInfo, Fingerprint, ListenerPolicy, ResolvedCaller};
-pub use error::AccessDenied;
+pub use error::{AccessDenied, KEYS_UNAVAILABLE};
 pub use guard::AccessGuard;
 pub use roles::{Role, RoleScope};
 pub use rules::AccessRules;

@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 
-use super::caller::Caller;
+use super::caller::{Caller, NAME_SEPARATOR};
 use super::caller_limits::CallerLimits;
 use super::error::AccessDenied;
 use super::issuer_entry::{IssuerEntry, KeyLoader, required_claims};
@@ -176,6 +176,9 @@ fn add_caller(
         ));
     }
     let at = |reason: &str| format!("caller {name:?}: {reason}");
+    if name.contains(NAME_SEPARATOR) && rules.issuers.iter().any(|issuer| issuer.combines_roles) {
+        return Err(at("with combine_roles, a name must not contain \" + \""));
+    }
     let grants = named.may.into_iter().map(GrantEntry::into_grant).collect();
     let caller = Arc::new(Caller::new(Ok(name.clone()), grants, named.limits));
     if rules.by_name.insert(name.clone(), caller.clone()).is_some() {

@@ -56,7 +56,7 @@ fn seeds() -> Vec<Vec<u8>> {
     let coordinate = "B".repeat(42) + "A";
     let texts = [
         json!({"issuer": ISSUER, "jwks_uri": "https://keys.example:8443/k?v=1"}).to_string(),
-        json!({"issuer": ISSUER, "keys_url": null, "downloaded_ns": 1, "set": key_set(&["a"])})
+        json!({"source": stored::source_hash(&source(ISSUER)), "downloaded_ns": 1, "set": key_set(&["a"])})
             .to_string(),
         json!({"keys": [
             {"kty": "RSA", "alg": "RS256", "use": "sig", "n": "x".repeat(341) + "w", "e": "AQAB"},

@@ -17,7 +17,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::timeout;
 
 use super::keys::IssuerKeys;
@@ -27,6 +27,8 @@ use state::{KeySet, KeyState};
 
 /// The longest time that a call waits for a download.
 const MAX_DOWNLOAD_WAIT: Duration = Duration::from_secs(3);
+/// These calls are not authenticated, and each holds its request. Further ones get an error that clients retry.
+const MAX_WAITING_CALLS: usize = 256;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The keys of one issuer.
@@ -34,6 +36,8 @@ pub struct DiscoveredKeys {
     source: KeySource,
     state: Mutex<KeyState>,
     is_started: AtomicBool,
+    is_stopped: AtomicBool,
+    waiting_calls: Semaphore,
     requested: Notify,
     downloaded: Notify,
 }
@@ -45,13 +49,22 @@ impl DiscoveredKeys {
             return;
         }
         let file = stored::path(directory, &self.source);
-        let path = file.clone();
-        if let Ok(Ok(text)) = blocking::run(move || std::fs::read(path)).await
-            && let Some(set) = stored::decode(&text, &self.source)
+        let (path, source) = (file.clone(), self.source.clone());
+        if let Ok(Some(set)) =
+            blocking::run(move || stored::decode(&std::fs::read(path).ok()?, &source)).await
         {
             self.state.lock().restore(set);
         }
         background::spawn(keep_current(Arc::downgrade(self), file));
+    }
+
+    /// Ends the downloads. Dropping the rules would not suffice, because idle connections still refer to them.
+    pub fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Ordering::Relaxed)
     }
 
     /// The keys, unless none have been downloaded recently enough.
@@ -70,11 +83,16 @@ impl DiscoveredKeys {
         is_outdated
     }
 
-    /// Waits briefly for a download that is running or about to begin. Returns whether one has ended.
-    pub async fn wait_for_download(&self) -> bool {
+    /// Waits briefly for a download that is running or about to begin, unless the last one has failed.
+    pub async fn wait_for_download(&self) {
         let downloaded = self.downloaded.notified();
-        let is_expected = self.state.lock().expects_download(clock::wall_ns());
-        is_expected && timeout(MAX_DOWNLOAD_WAIT, downloaded).await.is_ok()
+        let is_expected = {
+            let state = self.state.lock();
+            state.expects_download(clock::wall_ns()) && !state.is_failing()
+        };
+        if is_expected && let Ok(_permit) = self.waiting_calls.try_acquire() {
+            _ = timeout(MAX_DOWNLOAD_WAIT, downloaded).await;
+        }
     }
 
     /// Describes failing downloads, once an operator should know of them.
@@ -95,7 +113,9 @@ impl DiscoveredKeys {
         let set = text.and_then(|text| KeySet::parse(text, started_ns));
         self.finish_download(set.clone());
         self.downloaded.notify_waiters();
-        if let Ok(set) = set {
+        if let Ok(set) = set
+            && !self.is_stopped()
+        {
             let (file, source) = (file.to_owned(), self.source.clone());
             let written = blocking::run(move || stored::write(&file, &source, &set)).await;
             if let Err(error) = written.flatten() {
@@ -130,9 +150,8 @@ impl DiscoveredKeys {
     }
 }
 
-/// Downloads an issuer's keys for as long as some access rules refer to them.
 async fn keep_current(keys: Weak<DiscoveredKeys>, file: PathBuf) {
-    while let Some(keys) = keys.upgrade() {
+    while let Some(keys) = keys.upgrade().filter(|keys| !keys.is_stopped()) {
         keys.download_if_due(&file).await;
         _ = timeout(POLL_INTERVAL, keys.requested.notified()).await;
     }
@@ -152,12 +171,14 @@ impl Discovery {
         let known = all
             .iter()
             .filter_map(Weak::upgrade)
-            .find(|keys| keys.source == source);
+            .find(|keys| keys.source == source && !keys.is_stopped());
         known.unwrap_or_else(|| {
             let keys = Arc::new(DiscoveredKeys {
                 source,
                 state: Mutex::default(),
                 is_started: AtomicBool::new(false),
+                is_stopped: AtomicBool::new(false),
+                waiting_calls: Semaphore::new(MAX_WAITING_CALLS),
                 requested: Notify::new(),
                 downloaded: Notify::new(),
             });

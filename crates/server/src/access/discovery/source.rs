@@ -10,9 +10,11 @@ use crate::config::value::QuotedValue;
 use crate::reload::{BYTE_ORDER_MARK, NamedFile};
 
 /// The largest discovery document or key set.
-pub const MAX_DOCUMENT_BYTES: usize = 1 << 20;
+const MAX_DOCUMENT_BYTES: usize = 1 << 20;
 /// The time limit for each of the two requests.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// A URL's host appears in logs and incidents.
+const MAX_URL_BYTES: usize = 1024;
 const DOCUMENT_PATH: &str = "/.well-known/openid-configuration";
 
 /// The settings of an `[[issuer]]` with `discover = true`.
@@ -106,6 +108,9 @@ impl KeySource {
 }
 
 fn secure_url(text: &str, allows_plain_loopback: bool) -> Result<EndpointUrl, &'static str> {
+    if text.len() > MAX_URL_BYTES {
+        return Err("is too long");
+    }
     let url = text.parse::<EndpointUrl>().ok();
     let url = url.filter(|url| url.uses_tls() || allows_plain_loopback && url.is_loopback());
     url.ok_or("must be an https:// URL without credentials; http:// is allowed only for an issuer on loopback")

@@ -175,7 +175,10 @@ impl KeyState {
         let has_keys = self.keys(now_ns).is_some();
         let (delay, effect) = match (has_keys, failure.has_rejected_calls) {
             (false, _) => (REQUEST_INTERVAL, "all its JWTs are rejected"),
-            (true, true) => (REQUEST_INTERVAL, "JWTs with a newer key are rejected"),
+            (true, true) => (
+                REQUEST_INTERVAL,
+                "JWTs with an unknown key cannot be checked",
+            ),
             (true, false) => (
                 TOLERATED_FAILURE,
                 "the stored keys expire 24 hours after their download",

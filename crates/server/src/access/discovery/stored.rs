@@ -12,8 +12,8 @@ use crate::access::token;
 
 #[derive(Serialize, Deserialize)]
 struct StoredKeys {
-    issuer: String,
-    keys_url: Option<String>,
+    /// The [`source_hash`] at the time of the download.
+    source: String,
     downloaded_ns: i64,
     set: String,
 }
@@ -29,18 +29,23 @@ pub fn path(directory: &Path, source: &KeySource) -> PathBuf {
     directory.join(format!("issuer-keys-{name}"))
 }
 
-/// Ignores a file that is malformed, or whose keys came from elsewhere.
+/// Covers the CA's certificates, so that keys are not trusted after the CA that vouched for them. Blocks.
+pub fn source_hash(source: &KeySource) -> String {
+    let ca = source.ca.as_ref().map(|ca| ca.read().unwrap_or_default());
+    token::hash(&serde_json::json!([source.issuer, source.keys_url, ca]).to_string())
+}
+
+/// Ignores a file that is malformed, or whose keys came from elsewhere. Blocks.
 pub fn decode(text: &[u8], source: &KeySource) -> Option<KeySet> {
     let stored: StoredKeys = serde_json::from_slice(text).ok()?;
-    let is_own = stored.issuer == source.issuer && stored.keys_url == source.keys_url;
+    let is_own = stored.source == source_hash(source);
     KeySet::parse(is_own.then_some(stored.set)?.into(), stored.downloaded_ns).ok()
 }
 
 /// Blocks. If the new set cannot be written, the old one is removed, because it may contain a withdrawn key.
 pub fn write(path: &Path, source: &KeySource, set: &KeySet) -> io::Result<()> {
     let stored = StoredKeys {
-        issuer: source.issuer.clone(),
-        keys_url: source.keys_url.clone(),
+        source: source_hash(source),
         downloaded_ns: set.downloaded_ns,
         set: String::from_utf8_lossy(&set.text).into_owned(),
     };

@@ -5,6 +5,7 @@ use serde_json::json;
 use super::source::KeySource;
 use super::state::{KeySet, KeyState};
 use super::stored;
+use crate::reload::NamedFile;
 
 const SECOND: i64 = 1_000_000_000;
 const MINUTE: i64 = 60 * SECOND;
@@ -107,7 +108,7 @@ fn outage_that_blocks_a_new_key_is_reported_after_a_minute() {
         state.request(Some(SECOND), second * SECOND);
         tick(&mut state, second * SECOND, None);
     }
-    assert!(state.problem(61 * SECOND).unwrap().contains("newer key"));
+    assert!(state.problem(61 * SECOND).unwrap().contains("unknown key"));
 }
 
 #[test]
@@ -185,6 +186,11 @@ fn stored_keys_serve_only_their_own_source() {
     assert_eq!(stored::decode(&text, &own).unwrap().downloaded_ns, 7);
     assert!(stored::decode(&text[1..], &own).is_none());
     assert!(stored::decode(&text, &source("https://b.example")).is_none());
+    let ca = Some(NamedFile {
+        origin: "ca".to_owned(),
+        path: directory.path().join("ca"),
+    });
+    assert!(stored::decode(&text, &KeySource { ca, ..own.clone() }).is_none());
     let keys_url = Some("https://a.example/other".to_owned());
     assert!(stored::decode(&text, &KeySource { keys_url, ..own }).is_none());
 }

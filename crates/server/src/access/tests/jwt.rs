@@ -113,6 +113,11 @@ fn a_wrong_token_is_refused_with_its_reason() {
     for (change, why) in [
         (json!({"exp": now_s - 60}), "it has expired"),
         (json!({"nbf": now_s + 60}), "it is not valid yet"),
+        (json!({"nbf": 1e30}), "it is not valid yet"),
+        (
+            json!({"events": {"http://schemas.openid.net/event/backchannel-logout": {}}}),
+            "it is a logout token",
+        ),
         (
             json!({"nbf": "tomorrow"}),
             "the claims exp and nbf must be numbers",

@@ -12,7 +12,8 @@ use super::origin::CallOrigin;
 use crate::access::caller_limits::{CallerResource, UsagePermit};
 use crate::access::lockouts::{Lockouts, TaskCall};
 use crate::access::{
-    AccessDenied, AccessGuard, Caller, Fingerprint, ResolvedCaller, Role, RoleScope,
+    AccessDenied, AccessGuard, Caller, Fingerprint, KEYS_UNAVAILABLE, ResolvedCaller, Role,
+    RoleScope,
 };
 use crate::api::wire::status::to_status;
 use crate::node::Node;
@@ -337,7 +338,8 @@ impl Authorizer {
 
     /// Records an error in the audit trail if it is an authentication or authorization failure.
     pub fn record_rejection(&self, method: &'static str, origin: &CallOrigin, status: &Status) {
-        if [Code::Unauthenticated, Code::PermissionDenied].contains(&status.code()) {
+        let is_denial = [Code::Unauthenticated, Code::PermissionDenied].contains(&status.code());
+        if is_denial || status.message() == KEYS_UNAVAILABLE {
             let caller = self.authenticate(origin).ok().map(|known| known.caller);
             let name = caller.as_deref().and_then(Caller::name);
             let visitor = origin.visitor.as_ref();
