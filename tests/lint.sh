@@ -80,6 +80,8 @@ shared_build() {
 
 collect_tests() {
     "$venv/bin/python" -m pytest --collect-only -qq -p no:cacheprovider | sed '/\.py: [0-9]*$/d'
+    # Only tests/release.sh runs these.
+    "$venv/bin/python" -m pytest --collect-only -qq -p no:cacheprovider tests/single-sign-on | sed '/\.py: [0-9]*$/d'
 }
 
 python_client() {

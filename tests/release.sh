@@ -12,12 +12,13 @@
 #   packages          builds the release into dist/, installs each package, and runs a task with it
 #   compatibility     the clusters, clients and tests of every earlier release
 #   plain-api         the Java and PHP examples, and the gRPC guide's worker through leader kills and rolling restarts
+#   single-sign-on    the guide's recipe, with a real OpenID provider, oauth2-proxy and Chromium
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/parts.sh
 
 export CI=true
-all_parts=(gate seeds lowest-versions macos redmine packages compatibility plain-api)
+all_parts=(gate seeds lowest-versions macos redmine packages compatibility plain-api single-sign-on)
 
 usage() {
     sed -n '2,/^set/s/^# \{0,1\}//p' tests/release.sh
@@ -80,6 +81,23 @@ plain-api() {
     export CORNDOGS_BIN=$target/debug/corndogs
     CORNDOGS_TEST_PIPELINES="java php" "$python" -m pytest -q -p no:cacheprovider tests/python/docs/test_order_pipeline.py
     "$python" tests/grpc_failover.py
+}
+
+# CORNDOGS_BIN names a server to use instead of building one.
+single-sign-on() {
+    local target tools
+    target=$(target_directory)
+    tools=$target/single-sign-on
+    if ! { command -v chromium-headless-shell && command -v oidc-agent; } >/dev/null; then
+        apt-get update -qq
+        DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends chromium-headless-shell oidc-agent-cli >/dev/null
+    fi
+    [ -x "$tools/bin/oauth2-proxy" ] || micromamba create --quiet --yes --prefix "$tools" -c conda-forge oauth2-proxy=7.15
+    PATH=$tools/bin:$(tests/languages.sh)
+    npm ci --prefix tests/single-sign-on --ignore-scripts --include=dev --loglevel=error
+    tests/install.sh "$target/venv-tests" --python
+    [ -n "${CORNDOGS_BIN:-}" ] || cargo build
+    CORNDOGS_BIN=${CORNDOGS_BIN:-$target/debug/corndogs} "$target/venv-tests/bin/python" -m pytest -q -p no:cacheprovider tests/single-sign-on
 }
 
 in_new_copy() {
