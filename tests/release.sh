@@ -58,9 +58,8 @@ packages() {
 
 # The exclusion files name the releases. Each release's builds take gigabytes, so they are deleted after its tests.
 compatibility() {
-    local file release summary='' failed=''
-    for file in tests/compatibility/exclusions/*.txt; do
-        release=$(basename "$file" .txt)
+    local release summary='' failed=''
+    for release in $(basename -s .txt tests/compatibility/exclusions/*.txt | tr + ' '); do
         part "$release" env RELEASE="$release" tests/reliability.sh compatibility
         rm -rf "$(target_directory)/compatibility/$release/"*-target
     done

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from results import Results
 
-RESULTS = Results(Path(os.environ["COMPATIBILITY_RESULTS"]), Path(os.environ["COMPATIBILITY_EXCLUSIONS"]))
+RESULTS = Results(Path(os.environ["COMPATIBILITY_RESULTS"]), os.environ["COMPATIBILITY_COMMIT"])
 
 
 def name_of(node_id: str) -> str:

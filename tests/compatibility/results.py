@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 
+EXCLUSIONS = Path(__file__).parent / "exclusions"
 OUTCOMES = ("passed", "failed", "excluded", "skipped")
 
 
@@ -10,14 +11,20 @@ class PartError(Exception):
     """A part could not run its tests, or its outcomes prove nothing."""
 
 
-def read_exclusions(path: Path) -> list[tuple[str, str]]:
-    """Returns the parts and patterns. Each paragraph has a reason, followed by indented lines of `PART PATTERN`."""
+def read_exclusions(commit: str) -> list[tuple[str, str]]:
+    """Returns a release's parts and patterns. README.md describes the format."""
     exclusions = []
-    text = path.read_text(encoding="utf-8").rstrip() if path.exists() else ""
-    for paragraph in filter(None, text.split("\n\n")):
-        if not re.fullmatch(r"(\S.*\n)+( +\S+ .+\n)+", paragraph + "\n"):
-            raise ValueError(f"{path}: expected a reason, then indented lines of PART PATTERN:\n{paragraph}")
-        exclusions += re.findall(r"^ +(\S+) (.+)$", paragraph, re.MULTILINE)
+    for path in (path for path in EXCLUSIONS.glob("*.txt") if commit in path.stem.split("+")):
+        commits = selected = set(path.stem.split("+"))
+        for paragraph in filter(None, path.read_text(encoding="utf-8").rstrip().split("\n\n")):
+            if heading := re.fullmatch(r"\[(.+)\]", paragraph):
+                selected = set(heading[1].split())
+                if not selected <= commits:
+                    raise ValueError(f"{path}: {paragraph} has a commit that is not in the file's name")
+            elif not re.fullmatch(r"(\S.*\n)+( +\S+ .+\n)+", paragraph + "\n") or paragraph.startswith("["):
+                raise ValueError(f"{path}: expected a heading, or a reason and indented lines of PART PATTERN:\n{paragraph}")
+            elif commit in selected:
+                exclusions += re.findall(r"^ +(\S+) (.+)$", paragraph, re.MULTILINE)
     return exclusions
 
 
@@ -29,10 +36,10 @@ def to_regex(pattern: str) -> str:
 class Results:
     """A file named after its part, with a line for each outcome. Several processes may append to it."""
 
-    def __init__(self, path: Path, exclusions: Path) -> None:
+    def __init__(self, path: Path, commit: str) -> None:
         self.path = path
-        self.exclusions = exclusions
-        self._patterns = [pattern for part, pattern in read_exclusions(exclusions) if part == path.stem]
+        self.commit = commit
+        self._patterns = [pattern for part, pattern in read_exclusions(commit) if part == path.stem]
         self.excluded_regex = "|".join(map(to_regex, self._patterns))
         path.touch()
         self._passed = self.tests("passed")

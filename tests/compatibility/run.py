@@ -160,8 +160,8 @@ def main() -> int:
         release = Release(output("git", "rev-parse", "--quiet", "--verify", f"{revision}^{{commit}}"))
     except subprocess.CalledProcessError:
         parser.error(f"the repository has no commit {revision}\nhint: in a shallow clone, run `git fetch --unshallow`")
-    exclusions = Path(__file__).parent / "exclusions" / f"{release.home.name}.txt"
-    if unknown := {*arguments.parts, *dict(read_exclusions(exclusions))} - set(PARTS):
+    commit = release.home.name
+    if unknown := {*arguments.parts, *dict(read_exclusions(commit))} - set(PARTS):
         parser.error(f"unknown parts in the arguments or exclusions: {sorted(unknown)}\nhint: --help lists the parts")
 
     summary, failures = [row("part", *OUTCOMES, "seconds")], []
@@ -169,7 +169,7 @@ def main() -> int:
         if part in REQUIRED_PATHS and not release.existing(REQUIRED_PATHS[part]):
             continue
         start = time.monotonic()
-        results = Results(release.home / f"{part}.txt", exclusions)
+        results = Results(release.home / f"{part}.txt", commit)
         results.start(arguments.resume)
         failures += run_part(part, release, results)
         summary.append(row(part, *(len(results.tests(outcome)) for outcome in OUTCOMES), round(time.monotonic() - start)))

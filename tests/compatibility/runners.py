@@ -32,7 +32,7 @@ def run_pytest(results: Results, tree: Tree, tests: list[str], server: Path, wor
         "CORNDOGS_BIN": str(binaries / "corndogs"),
         "COMPATIBILITY_WORKER": str(worker),
         "COMPATIBILITY_RESULTS": str(results.path),
-        "COMPATIBILITY_EXCLUSIONS": str(results.exclusions),
+        "COMPATIBILITY_COMMIT": results.commit,
         "PYTHONPATH": os.pathsep.join([str(tree.root / "clients/python"), str(Path(__file__).parent)]),
     }
     # The tests write no bytecode, so each of their processes would compile the client again.
