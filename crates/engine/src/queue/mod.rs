@@ -8,6 +8,7 @@
 pub mod admin;
 pub mod base;
 pub(crate) mod cascade;
+mod gated_commands;
 pub mod handlers;
 pub mod incidents;
 pub mod limits;
@@ -29,12 +30,13 @@ pub use tasks::take_over::{fence_key, fence_of};
 #[cfg(test)]
 mod tests;
 
+use self::gated_commands::plan_gated;
 use self::limits::queue_limits::count_rejected;
 use self::maintenance::run_timers;
 use crate::now::Now;
 use crate::proto::durable::{Command, LogEntry, WriteRecords, command::Kind};
 use crate::store::rows::Position;
-use crate::store::{StoreError, View, ViewMut};
+use crate::store::{StoreError, ViewMut};
 use crate::version;
 
 /// Applies one log entry. First, delayed tasks that are due become claimable, and tasks that missed their start
@@ -178,7 +180,7 @@ fn count_submitted(kind: Option<&Kind>) -> usize {
 /// Applies a command, ignoring its idempotency key.
 fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Outcome, StoreError> {
     if let Some(Kind::Claim(claim)) = &kind {
-        tasks::claim::set_aside(store, now, claim)?;
+        tasks::claim_obstacles::set_aside(store, now, claim)?;
     }
     let view = &*store;
     let (mut operations, mut notices) = (Vec::new(), Vec::new());
@@ -258,43 +260,4 @@ fn write_notices(
         records::write_all(store, now, notice)?;
     }
     Ok(())
-}
-
-/// Plans the commands that earlier cluster versions reject.
-fn plan_gated(
-    view: &impl View,
-    now: Now,
-    kind: Option<Kind>,
-    operations: &mut Vec<steps::children::ChildOperation>,
-) -> Result<base::step::Step, StoreError> {
-    let [has_steps, has_releases, has_recovery] =
-        [version::STEPS, version::RELEASES, version::STEP_RECOVERY].map(|gate| view.has(gate));
-    match kind {
-        Some(Kind::SaveStep(save)) if has_steps => steps::save::save(view, &save),
-        Some(Kind::Signal(signal)) if has_steps => steps::save::signal(view, &signal),
-        Some(Kind::Suspend(suspend)) if has_steps => {
-            tasks::suspend::step(view, &suspend, operations)
-        }
-        Some(Kind::Release(release)) if has_releases => tasks::release::step(view, now, release),
-        Some(Kind::SetPayloadRetention(default)) if view.has(version::KEPT_PAYLOADS) => {
-            Ok(rules::kept_payloads::set_default(view, default))
-        }
-        Some(Kind::PurgePayloads(purge)) if view.has(version::KEPT_PAYLOADS) => {
-            rules::kept_payloads::purge(view, &purge)
-        }
-        Some(Kind::PurgeDead(purge)) if view.has(version::QUEUE_STORAGE_LIMITS) => {
-            maintenance::purge_dead::step(view, now, &purge)
-        }
-        Some(Kind::FailOverdue(overdue)) if view.has(version::TIME_LIMITS) => {
-            rules::time_limit::step(view, now, &overdue)
-        }
-        Some(Kind::RecordIncidents(record)) if view.has(version::INCIDENTS) => {
-            incidents::step(view, now, record)
-        }
-        Some(Kind::BeginStep(begin)) if has_recovery => steps::save::begin(view, &begin),
-        Some(Kind::SendMessage(send)) if has_recovery => tasks::send_message::step(view, now, send),
-        _ => Ok(base::step::reject(Rejection::Malformed {
-            reason: "this version does not support its kind",
-        })),
-    }
 }

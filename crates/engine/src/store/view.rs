@@ -1,5 +1,8 @@
 //! The two traits through which the state machine reads and changes the state.
 
+mod limit_queries;
+mod pages;
+
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -18,36 +21,8 @@ use crate::store::rows::{
 };
 use crate::store::stats::Stats;
 use crate::version;
-
-/// The approximate number of row bytes read per page, since payloads can be large.
-pub const PAGE_BYTES: usize = 1 << 20;
-
-/// Tasks in the order of their uuids.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TaskPage {
-    /// The tasks.
-    pub tasks: Vec<Arc<Task>>,
-    /// The last uuid scanned, after which the next page starts; `None` if no tasks remain.
-    pub resume: Option<Uuid>,
-}
-
-/// The uuids of tasks, in order.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct UuidPage {
-    /// The uuids.
-    pub uuids: Vec<Uuid>,
-    /// The last uuid scanned, after which the next page starts; `None` if no tasks remain.
-    pub resume: Option<Uuid>,
-}
-
-/// Tasks in submit order.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LabelPage {
-    /// The tasks.
-    pub tasks: Vec<SubmitOrder>,
-    /// The position after which the next page starts; `None` if no tasks remain.
-    pub resume: Option<SubmitOrder>,
-}
+pub use limit_queries::{AdmissibleCount, OversizedHeads};
+pub use pages::{LabelPage, PAGE_BYTES, TaskPage, UuidPage};
 
 /// Selects timers of one kind, in the order in which they are due.
 #[derive(Clone, Copy, Debug)]
@@ -70,35 +45,6 @@ impl TimerRange<'_> {
         until_ns: i64::MAX,
         limit: usize::MAX,
     };
-}
-
-/// The number of tasks that limits admit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct AdmissibleCount {
-    /// Tasks admitted now.
-    pub now: u64,
-    /// Tasks admitted within a minute.
-    pub soon: u64,
-}
-
-impl AdmissibleCount {
-    /// The sum of both counts.
-    #[must_use]
-    pub fn saturating_add(self, more: Self) -> Self {
-        Self {
-            now: self.now.saturating_add(more.now),
-            soon: self.soon.saturating_add(more.soon),
-        }
-    }
-}
-
-impl From<u64> for AdmissibleCount {
-    fn from(tasks: u64) -> Self {
-        Self {
-            now: tasks,
-            soon: tasks,
-        }
-    }
 }
 
 /// The state as of the last recorded change.
@@ -395,18 +341,4 @@ pub trait ViewMut: View {
     /// # Errors
     /// If the stored state can't be read; the node must then stop.
     fn end_entry(&mut self, position: Position) -> Result<()>;
-}
-
-/// Selects the tasks of [`View::oversized_heads`].
-#[derive(Clone, Copy, Debug)]
-pub enum OversizedHeads<'a> {
-    /// Those that are neither ordered nor in their side lane, and such tasks of paused functions.
-    Movable,
-    /// Those whose key begins with these values.
-    Under(&'a str),
-}
-
-impl OversizedHeads<'_> {
-    /// The maximum number of tasks in a result.
-    pub const MAX: usize = 8;
 }

@@ -1,20 +1,22 @@
 //! Looks up tasks by uuid, or by the target of an update, complete, cancel, extend or fail command.
 
-use std::collections::VecDeque;
+mod related_tasks;
+
 use std::slice;
 use std::sync::Arc;
 
 use uuid::Uuid;
 
 use super::filter::matches_name;
+use super::queue_scope;
 use super::step::parse_uuid;
-use super::{payloads, queue_scope};
 use crate::proto::durable::Target;
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::{Name, Task};
 use crate::store::rows::{Transition, TransitionKind};
 use crate::store::{StoreError, View};
 use crate::version;
+pub(crate) use related_tasks::{ancestors, find_by_key};
 
 /// Returns the live or archived task with the given uuid.
 ///
@@ -41,41 +43,6 @@ pub(crate) fn load_indexed(
 ) -> Result<Arc<Task>, StoreError> {
     let missing = || StoreError::corrupt(index, format!("task {uuid} is not a live task"));
     view.live(uuid)?.ok_or_else(missing)
-}
-
-/// Returns the live task that holds a unique key.
-pub(crate) fn find_by_key(
-    view: &(impl View + ?Sized),
-    queue: &str,
-    key: &str,
-) -> Result<Option<Arc<Task>>, StoreError> {
-    let holder = view.unique_key_holder(queue, key)?;
-    holder
-        .map(|uuid| load_indexed(view, "unique keys", uuid))
-        .transpose()
-}
-
-/// Returns the nearest tasks that wait for a task, directly or through others, without their payloads.
-pub(crate) fn ancestors(
-    view: &(impl View + ?Sized),
-    task: &Task,
-) -> Result<Vec<Arc<Task>>, StoreError> {
-    const MAX_LINKS: usize = 100;
-    let mut links = VecDeque::from(task.extras.parents.clone());
-    let mut found = Vec::new();
-    for _ in 0..MAX_LINKS {
-        let Some(link) = links.pop_front() else {
-            break;
-        };
-        if let Some(parent) = view
-            .live(link.uuid)?
-            .filter(|parent| parent.seq == link.seq)
-        {
-            links.extend(parent.extras.parents.iter().cloned());
-            found.push(payloads::strip(&parent));
-        }
-    }
-    Ok(found)
 }
 
 /// Looks up an in-flight task in the same way as a lease extension does.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::cancellation::{self, CancelOptions};
-use super::release::to_unstarted;
+use super::unstarted_leases::to_unstarted;
 use crate::proto::durable::{Bulk, Filter, bulk::Act};
 use crate::queue::base::filter;
 use crate::queue::base::payloads::PayloadBudget;

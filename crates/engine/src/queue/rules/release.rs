@@ -5,9 +5,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{backoff, return_state, stage, transition};
 use crate::now::Now;
 use crate::queue::base::interned_names;
-use crate::queue::limits::consumption;
 use crate::store::View;
-use crate::store::rows::{Backoff, CachedHash, HandlerStage, Task, TransitionKind};
+use crate::store::rows::{Backoff, CachedHash, Task, TransitionKind};
 use crate::version;
 
 const NS_PER_S: i64 = 1_000_000_000;
@@ -151,27 +150,6 @@ pub(crate) fn to_released_by(
         let end_ns = after.not_before_ns;
         after.extras.edit(|extras| extras.backoff_end_ns = end_ns);
     }
-    after
-}
-
-/// Returns the row after a lease whose handler never began. The attempt costs nothing, and the task can still expire.
-pub(crate) fn to_unstarted(view: &impl View, now: Now, before: &Task) -> Task {
-    let mut after = to_released(
-        view,
-        now,
-        before,
-        TransitionKind::Released,
-        &Retry::Immediately,
-    );
-    after.extras = consumption::with_used_costs(&after.extras, zero_usage(before).collect());
-    after.extras.edit(|extras| {
-        if extras.unstarted_attempts == before.attempt - 1 && extras.start_by.is_some() {
-            extras.unstarted_attempts = before.attempt;
-        }
-        if view.has(version::HANDLER_REPORTS) {
-            extras.handler.stage = HandlerStage::Unstarted;
-        }
-    });
     after
 }
 

@@ -1,21 +1,22 @@
 //! Claim: gives a worker the first claimable task in a state of one or several queues.
 
-use std::collections::BTreeMap;
+mod optional_fields;
+
 use std::sync::Arc;
 
+use self::optional_fields::claimed_extras;
 use crate::now::Now;
 use crate::proto::durable::Claim;
 use crate::queue::base::interned_names;
 use crate::queue::base::step::Step;
-use crate::queue::handlers::reports;
 use crate::queue::limits::fair_queues::{self, Selection};
 use crate::queue::limits::queue_weights::QueueWeights;
-use crate::queue::limits::{consumption, oversized, queue_limits, stage_order};
+use crate::queue::limits::{consumption, queue_limits, stage_order};
 use crate::queue::maintenance::start_deadline;
 use crate::queue::rules::{declined, return_state, skipped, stage, suspects, transition};
 use crate::queue::{Outcome, TaskRow};
-use crate::store::rows::{CachedHash, Name, SharedExtras, Task};
-use crate::store::{Change, StoreError, View, ViewMut};
+use crate::store::rows::{CachedHash, Name, Task};
+use crate::store::{Change, StoreError, View};
 
 pub(crate) fn step(view: &impl View, now: Now, claim: Claim) -> Result<Step, StoreError> {
     let selection = select(view, now, &claim)?;
@@ -82,30 +83,6 @@ pub(crate) fn requested_queues(claim: &Claim) -> impl Iterator<Item = &str> {
     queue
         .into_iter()
         .chain(claim.queues.iter().map(String::as_str))
-}
-
-/// Moves oversized, paused and skipped tasks out of a claim's way. Precedes [`step`], which must see the result.
-pub(crate) fn set_aside(
-    store: &mut impl ViewMut,
-    now: Now,
-    claim: &Claim,
-) -> Result<(), StoreError> {
-    let mut budget = oversized::MoveBudget::new(store);
-    let mut skips = match store.controls().holds().is_empty() {
-        true => 0,
-        false => skipped::MAX_SKIPPED,
-    };
-    for queue in requested_queues(claim) {
-        oversized::set_aside(store, (queue, &claim.current_state), now, &mut budget)?;
-        while skips > 0
-            && let Some(task) = candidate_in(store, now, claim, queue)?
-            && !skipped::admits(store, claim, &task)?
-        {
-            skips -= 1;
-            store.record(skipped::set_aside(store, now, claim, task))?;
-        }
-    }
-    Ok(())
 }
 
 /// Selects the next task across all requested queues that currently allow a claim.
@@ -189,27 +166,6 @@ fn to_claimed(view: &impl View, now: Now, claim: &Claim, before: &Task) -> Task 
         known_hash: CachedHash::default(),
         ..*before
     }
-}
-
-/// Bounds the deliveries after the last attempt, because merely receiving a task may crash a worker.
-const MAX_LOSS_REPORTS: i64 = 3;
-
-fn claimed_extras(view: &impl View, claim: &Claim, before: &Task) -> SharedExtras {
-    // The previous attempt's actual cost doesn't apply to this attempt.
-    let extras = consumption::with_used_costs(&before.extras, BTreeMap::new());
-    let mut extras = declined::with_claimer(extras, before.attempt, claim.worker_id);
-    let reports_loss = claim.reports_lost_attempts
-        && view.has(crate::version::LOST_ATTEMPT_REPORTS)
-        && before.max_attempts > 0
-        && (0..MAX_LOSS_REPORTS).contains(&(extras.failures - (before.max_attempts - 1)));
-    extras.edit(|extras| {
-        (extras.reports_loss, extras.claim_retries) = (reports_loss, 0);
-        if *extras.session != *claim.session {
-            extras.session = interned_names::worker(&extras.session, &claim.session);
-        }
-        reports::begin_attempt(view, claim, before, extras);
-    });
-    extras
 }
 
 /// Returns the lease duration in seconds; 0 means that the lease never expires. The first of these that sets a duration

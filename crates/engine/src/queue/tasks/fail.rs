@@ -1,20 +1,24 @@
 //! Fail: a worker releases its lease and reports an error.
 
+mod overruns;
+
 use std::sync::Arc;
 
+use self::overruns::locate_overrun;
 use crate::now::Now;
-use crate::proto::durable::{self, Fail, Target};
-use crate::queue::base::lookup::{Lookup, find_already_failed, find_target, find_unsuspended};
+use crate::proto::durable::{self, Fail};
+use crate::queue::base::lookup::{Lookup, find_already_failed, find_unsuspended};
 use crate::queue::base::payloads;
 use crate::queue::base::step::{Step, reject};
 use crate::queue::handlers::reports;
 use crate::queue::limits::{consumption, pause_limit};
 use crate::queue::rules::release::{Retry, RetryPolicy, to_released_by, with_error, zero_usage};
+use crate::queue::rules::requested_retries::to_requested_retry;
 use crate::queue::rules::transition;
 use crate::queue::steps::failures;
 use crate::queue::{Outcome, TaskRow};
 use crate::store::keyed_limits::NS_PER_S;
-use crate::store::rows::{ErrorDetails, TIME_LIMIT_EXCEEDED, Task, TransitionKind};
+use crate::store::rows::{ErrorDetails, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -86,59 +90,6 @@ fn to_stored(details: &durable::ErrorDetails) -> Box<ErrorDetails> {
         location: details.location.as_str().into(),
         stack_trace: details.stack_trace.as_str().into(),
     })
-}
-
-/// Adds the handler's stack to the error of an attempt that the server has failed at its queue's time limit.
-fn locate_overrun(view: &impl View, fail: &Fail) -> Result<Option<Step>, StoreError> {
-    let (Some(target), Some(details)) = (&fail.target, &fail.error_details) else {
-        return Ok(None);
-    };
-    let any_state = Target {
-        current_state: String::new(),
-        ..target.clone()
-    };
-    let Lookup::Live(before) = find_target(view, Some(&any_state))? else {
-        return Ok(None);
-    };
-    // An operator may have moved or requeued the task since, which replaces the error.
-    let has_its_error = before.extras.last_error.starts_with(TIME_LIMIT_EXCEEDED);
-    if before.extras.exceeded_time_limit_s(target.attempt) == 0 || !has_its_error {
-        return Ok(None);
-    }
-    let after = Arc::new(Task {
-        extras: (before.extras).with(|extras| extras.error_details = Some(to_stored(details))),
-        ..Task::clone(&before)
-    });
-    let outcome = Outcome::Task(Some(TaskRow::Live(after.clone())));
-    Ok(Some((outcome, vec![Change::Amend { before, after }])))
-}
-
-/// The worker's own policy limits such retries, so the task's attempts remain for other failures, such as crashes.
-fn to_requested_retry(view: &impl View, now: Now, before: &Task, due_ns: i64) -> Task {
-    let unlimited = RetryPolicy {
-        backoff: None,
-        max_attempts: 0,
-    };
-    let mut after = to_released_by(
-        view,
-        now,
-        before,
-        TransitionKind::Failed,
-        &Retry::ByBackoff,
-        &unlimited,
-    );
-    // A task that was claimed from `dead` returns there.
-    if after.extras.failures > before.extras.failures {
-        after.delay(now, due_ns.max(now.wall_ns));
-        after.max_attempts = after
-            .max_attempts
-            .saturating_add(after.max_attempts.signum());
-        after.extras.edit(|extras| extras.requested_retries += 1);
-        if after.is_delayed && view.has(version::RETRY_TIMESTAMPS) {
-            after.extras.edit(|extras| extras.retry_at_ns = due_ns);
-        }
-    }
-    after
 }
 
 fn retry_policy(view: &impl View, task: &Task, fail: &Fail) -> RetryPolicy {

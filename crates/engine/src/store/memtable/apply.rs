@@ -1,5 +1,10 @@
 //! Applies changes to rows and indexes.
 
+mod expiring_rows;
+mod retention;
+mod sessions;
+mod workflows;
+
 use std::sync::Arc;
 
 use super::offers::Offers;
@@ -8,12 +13,8 @@ use super::state::StoreState;
 use crate::now::Now;
 use crate::store::change::Change;
 use crate::store::error::{Result, StoreError, check_version};
-use crate::store::reserved::SEPARATOR;
 use crate::store::rows::schema::Live;
-use crate::store::rows::{
-    Bucket, BucketKey, DEAD, ExpiringRow, Expiry, Footprint, IndexEntry, Link, LinkKey, Name,
-    Position, RowSizes, Task, Timer,
-};
+use crate::store::rows::{DEAD, IndexEntry, Position, RowSizes, Task, Timer};
 use crate::store::view::{View, ViewMut};
 use crate::traces;
 
@@ -207,109 +208,6 @@ impl StoreState {
         Ok(())
     }
 
-    fn purge_bucket(&mut self, key: &BucketKey, bucket: &Bucket) -> Result<()> {
-        let there = self.tables.buckets.get(key, self.disk()?)?;
-        if there.as_ref() != Some(bucket) {
-            return Err(StoreError::corrupt(
-                "buckets",
-                format!("bucket {key:?} does not match the bucket to be deleted"),
-            ));
-        }
-        self.tables.buckets.remove(key);
-        for uuid in &bucket.uuids {
-            if cfg!(debug_assertions) && self.archived(*uuid)?.is_none() {
-                return Err(StoreError::corrupt(
-                    "archive",
-                    format!("task {uuid} of bucket {key:?} is missing"),
-                ));
-            }
-            let recent = self.tables.archive.remove(uuid);
-            self.tables
-                .labels
-                .purge(&key.queue, *uuid, recent.as_deref());
-            if recent.is_none() {
-                self.outdated.add_archived(&key.queue, *uuid);
-            }
-            self.release_row_memory(recent);
-        }
-        self.sizes
-            .remove(RowSizes::without_blobs(bucket.disk_bytes()));
-        let oldest = self.oldest_bucket(&key.queue)?;
-        self.ledger.record_purge(key, bucket, oldest.as_ref());
-        Ok(())
-    }
-
-    fn insert_expiring(
-        &mut self,
-        key: &Name,
-        row: &ExpiringRow,
-        footprint: Footprint,
-    ) -> Result<()> {
-        let is_there = match self.tables.expiring.get_in_overlays(key) {
-            Some(row) => row.is_some(),
-            // The caller has checked this already; only debug builds check it again.
-            None => cfg!(debug_assertions) && self.expiring_row(key)?.is_some(),
-        };
-        if is_there {
-            return Err(corrupt_row(key, "already exists"));
-        }
-        self.loose_bytes += row.memory_bytes();
-        self.sizes.insert(RowSizes::of_expiring(footprint));
-        self.limit_rows.invalidate(key);
-        self.tables.expiring.insert(key.clone(), row.clone());
-        self.tables.expiries.insert(row.expiry(key), footprint);
-        self.awaited.notify(key);
-        Ok(())
-    }
-
-    fn remove_expiring(&mut self, expiry: &Expiry, footprint: &Footprint) -> Result<()> {
-        let there = self.tables.expiries.get(expiry, self.disk()?)?;
-        if there.as_ref() != Some(footprint) {
-            return Err(corrupt_row(
-                &expiry.key,
-                "does not match the record to be deleted",
-            ));
-        }
-        if cfg!(debug_assertions) && matches!(self.expiring_row(&expiry.key), Ok(None)) {
-            return Err(corrupt_row(&expiry.key, "is missing"));
-        }
-        self.limit_rows.invalidate(&expiry.key);
-        self.tables.expiries.remove(expiry);
-        let recent = self.tables.expiring.remove(&expiry.key);
-        let in_memory = recent.map_or(0, |row| row.memory_bytes());
-        self.loose_bytes = self.loose_bytes.saturating_sub(in_memory);
-        self.release_disk_space(RowSizes::of_expiring(*footprint));
-        Ok(())
-    }
-
-    fn update_link(
-        &mut self,
-        key: &LinkKey,
-        before: &Option<Link>,
-        after: &Option<Link>,
-    ) -> Result<()> {
-        if View::link(self, key)? != *before {
-            let detail = format!("{key:?} does not match the row to be changed");
-            return Err(StoreError::corrupt("links", detail));
-        }
-        let recent = match (before, after) {
-            (None, None) => None,
-            (None, Some(after)) => {
-                self.tables.links.insert(*key, after.clone());
-                None
-            }
-            (Some(_), Some(after)) => self.tables.links.replace(*key, after.clone()),
-            (Some(_), None) => self.tables.links.remove(key),
-        };
-        let in_memory = |link: &Option<Link>| link.as_ref().map_or(0, Link::memory_bytes);
-        let on_disk = |link: &Option<Link>| link.as_ref().map_or(0, Link::disk_bytes);
-        let grown = self.loose_bytes + in_memory(after);
-        self.loose_bytes = grown.saturating_sub(in_memory(&recent));
-        self.sizes.insert(RowSizes::without_blobs(on_disk(after)));
-        self.sizes.remove(RowSizes::without_blobs(on_disk(before)));
-        Ok(())
-    }
-
     /// Updates the indexes after a live task was added, changed or removed.
     fn update_indexes(&mut self, before: Option<&Task>, after: Option<&Task>) {
         let uuid = after.map(|after| after.uuid);
@@ -336,31 +234,6 @@ impl StoreState {
         }
     }
 
-    fn notify_run_finished(&mut self, change: &Change) {
-        let (before, after) = change.live_rows();
-        if let Some(task) = before.or(after)
-            && !task.extras.run.is_empty()
-            && self.run_ends.contains(&task.extras.run)
-            && self.counts().runs().has_finished(task)
-        {
-            self.run_ends.notify(&task.extras.run);
-        }
-    }
-
-    fn take_over(&mut self, session: &Name, stream: u64) -> Result<()> {
-        self.watched.take_over(session, stream);
-        let Some((_, earlier)) = session.split_once(SEPARATOR) else {
-            return Ok(());
-        };
-        // Before cluster version 2, session names had no caller. Such a session keeps its name while it holds tasks,
-        // and may belong to another caller.
-        let earlier = Name::from(earlier);
-        if self.watched.contains(&earlier) && self.leases_of(&earlier)?.is_empty() {
-            self.watched.take_over(&earlier, stream);
-        }
-        Ok(())
-    }
-
     /// On a task's first change since the last freeze, records the checkpoint's list entries for it as stale. `recent`
     /// is the row that the change removed from the active overlay.
     fn mark_lists_stale(&mut self, before: &Task, recent: Option<&Arc<Task>>) {
@@ -379,11 +252,4 @@ impl StoreState {
         let held = row.map_or(0, |row| row.memory_bytes());
         self.loose_bytes = self.loose_bytes.saturating_sub(held);
     }
-}
-
-fn corrupt_row(key: &str, detail: &str) -> StoreError {
-    StoreError::corrupt(
-        "idempotency records",
-        format!("the record with key {key:?} {detail}"),
-    )
 }

@@ -3,18 +3,22 @@
 //! An in-flight task is in no ready lane. Claims therefore find only waiting tasks, whatever their states are called,
 //! and a lease takes no space in the ready index.
 
+mod declined;
+mod task_list;
+
 use std::fmt::Debug;
 use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::key::{RowKey, key_of_fields};
 use super::name::Name;
 use super::table::Table;
-use super::task::{DEAD, Task};
+use super::task::Task;
 use crate::now::Now;
+pub use declined::{declined_class, declined_position};
+pub use task_list::TaskList;
 
 /// The order in which the tasks of one queue and state are claimed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,18 +97,6 @@ impl Timer {
     }
 }
 
-/// The position of a declined task in its queue: by state (23 bits of a hash), class (8 bits) and priority (32 bits).
-pub fn declined_position(state: &str, class: u8, priority: i64) -> i64 {
-    let state = (xxh3_64(state.as_bytes()) >> 41).cast_signed();
-    let rank = i64::from(i32::MAX) - priority.clamp(i32::MIN.into(), i32::MAX.into());
-    (state << 40) | (i64::from(class) << 32) | rank
-}
-
-/// The class in a [`declined_position`].
-pub fn declined_class(position: i64) -> u8 {
-    position.to_le_bytes()[4]
-}
-
 /// The sort key of the entries in an index's lanes.
 pub trait IndexKey: RowKey + Copy + Debug + Send + Sync + 'static {
     /// The index.
@@ -162,49 +154,6 @@ pub enum IndexEntry<'a> {
     },
 }
 
-/// A set of tasks that can be listed, in uuid order. For server-generated uuids, that is submission order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TaskList<'a> {
-    /// The live tasks of a queue, in all its states.
-    Queue {
-        /// The queue.
-        queue: &'a str,
-    },
-    /// The live tasks of a queue and state.
-    State {
-        /// The queue.
-        queue: &'a str,
-        /// The state.
-        state: &'a str,
-    },
-    /// The dead tasks of all queues.
-    Dead,
-    /// The live tasks of a run.
-    Run {
-        /// The run.
-        run: &'a str,
-    },
-    /// The archived tasks of a queue.
-    Archived {
-        /// The queue.
-        queue: &'a str,
-    },
-}
-
-impl TaskList<'_> {
-    /// Whether the list contains a task. Assumes that the task is live, or archived for a list of archived tasks.
-    pub fn contains(&self, task: &Task) -> bool {
-        match self {
-            Self::Queue { queue } | Self::Archived { queue } => *task.queue == **queue,
-            Self::State { queue, state } => {
-                *task.queue == **queue && *task.current_state == **state
-            }
-            Self::Dead => *task.current_state == *DEAD,
-            Self::Run { run } => *task.extras.run == **run,
-        }
-    }
-}
-
 /// The maximum number of index entries per task.
 pub const MAX_INDEX_ENTRIES: usize = 7;
 
@@ -254,15 +203,6 @@ impl Task {
         let start_by = self.extras.start_by.filter(|_| may_start)?;
         Some(Deadline {
             at_ns: start_by.steady_ns,
-            seq: self.seq,
-        })
-    }
-
-    /// The task's place among the declined tasks; `None` unless a decline has caused its current delay.
-    pub fn declined_place(&self) -> Option<Deadline> {
-        let declined = self.current_decline()?;
-        self.delay_reason().map(|_| Deadline {
-            at_ns: declined_position(&self.current_state, declined.class, self.priority),
             seq: self.seq,
         })
     }
