@@ -8,7 +8,7 @@ use std::ops::Deref;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
-use futures::future::{BoxFuture, Either};
+use futures::future::Either;
 use parking_lot::Mutex;
 
 mod await_finish;
@@ -55,7 +55,7 @@ use crate::queue::Outcome;
 use crate::raft::network::peers::Peers;
 use crate::raft::{GroupStatus, Raft};
 use crate::store::lease_events::LeaseFeed;
-use crate::store::rows::{Name, Task};
+use crate::store::rows::Task;
 use crate::store::{DiskSpace, Store, StoreError, View};
 pub use backups::LastBackup;
 pub use claim::{ClaimCall, NextClaim, claim_in};
@@ -229,52 +229,6 @@ impl Node {
     fn check_writes(&self, commands: &[durable::Command]) -> Result<(), NodeError> {
         self.check_known_version(commands)?;
         self.check_admission(commands)
-    }
-
-    /// The tasks that a worker's session holds, as far as this node knows.
-    ///
-    /// # Errors
-    /// If the state can't be read.
-    pub fn leases_of(&self, session: &Name) -> Result<Vec<Arc<Task>>, NodeError> {
-        let state = self.store.lock();
-        let held = self
-            .store
-            .check_not_suspended()
-            .and_then(|()| state.leases_of(session));
-        drop(state);
-        held.map_err(|error| self.fail_on_store_error(&error))
-    }
-
-    /// Ends a session's earlier worker streams on all nodes. Returns the tasks that the session holds, without
-    /// their payloads, and a feed of later changes.
-    ///
-    /// # Errors
-    /// As [`Node::execute`].
-    pub fn take_over<'a>(
-        &'a self,
-        session: &'a Name,
-        stream: u64,
-    ) -> BoxFuture<'a, Result<HeldTasks, NodeError>> {
-        Box::pin(async move {
-            let mut news = self.store.lock().watch_session(session, stream);
-            let take_over = durable::TakeOver {
-                session: session.to_string(),
-                stream,
-            };
-            self.execute(Kind::TakeOver(take_over), None).await?;
-            let state = self.store.lock();
-            // Discard pending changes, which the tasks read below already include.
-            while news.try_recv().is_ok() {}
-            let held = self
-                .store
-                .check_not_suspended()
-                .and_then(|()| state.leases_of(session));
-            drop(state);
-            Ok((
-                held.map_err(|error| self.fail_on_store_error(&error))?,
-                news,
-            ))
-        })
     }
 
     /// Runs a query on a state that includes every write acknowledged before the call (a linearizable read).

@@ -2,6 +2,10 @@
 //!
 //! Nothing here changes the state directly: it proposes log entries, as a client would.
 
+mod delays;
+mod logged_time;
+mod regrouping;
+
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -10,21 +14,11 @@ use super::step_throttle::{MAX_STEP_TASKS, StepThrottle};
 use super::{Envelope, Node, NodeError};
 use crate::proto::durable::{self, command::Kind};
 use crate::queue::Outcome;
-use crate::read::claims;
-use crate::store::controls::Controls;
-use crate::store::rows::{Deadline, Timer};
+use crate::store::rows::Timer;
 use corndogs_protocol::version;
-
-/// How often to check whether the time must be written to the log.
-const TIME_INTERVAL: Duration = Duration::from_secs(1);
-/// The time is written to the log at least this often while a timeout or a backoff is running.
-const MAX_TIME_GAP_WITH_TIMERS_NS: i64 = 10 * NS_PER_S;
-/// Otherwise the time is written at least this often, for retentions, which last days.
-const MAX_TIME_GAP_NS: i64 = 3600 * NS_PER_S;
-
-const NS_PER_S: i64 = 1_000_000_000;
-/// The maximum number of tasks in one regrouping step. It is lower than for other steps, since each task is read.
-const REGROUP_STEP: u32 = 250;
+pub use delays::promote_delayed;
+pub use logged_time::persist_time;
+pub use regrouping::regroup;
 
 /// The bounds on how often the earliest delayed task is checked: rarely while it is far from due, often when it is
 /// nearly due.
@@ -107,149 +101,10 @@ impl Node {
             .map(drop)
     }
 
-    async fn promote_all(&self) -> Result<(), NodeError> {
-        if self.has(version::TIMERS_BY_QUEUE) {
-            return self.run_delays_by_queue().await;
-        }
-        let step = |limit| Kind::Ripen(durable::Ripen { limit });
-        self.run_in_steps(&mut StepThrottle::foreground(MAX_STEP_TASKS), step)
-            .await
-    }
-
-    /// How long the first delayed task still has to wait; none if no task is delayed.
-    fn first_delay(&self) -> Result<Option<Duration>, NodeError> {
-        let now = self.clock.now();
-        let first_ns = self.read_local(|view| claims::next_due_in_ns(view, now))?;
-        Ok(first_ns.map(|wait_ns| Duration::from_nanos(wait_ns.max(0).unsigned_abs())))
-    }
-
     fn has_due_timeout(&self) -> Result<bool, NodeError> {
         let now_ns = self.clock.now().steady_ns;
         let first = self.read_local(|view| view.next_timer(Timer::Timeout, None))?;
         Ok(first.is_some_and(|(deadline, _)| deadline.at_ns < now_ns))
-    }
-
-    /// Whether the time must be written to the log. A restart of all nodes loses the time since the last log entry, and
-    /// that loss must not exceed a tenth of the remaining duration of a timeout or a backoff.
-    fn is_logged_time_stale(&self) -> Result<bool, NodeError> {
-        let now_ns = self.clock.now().steady_ns;
-        self.read_local(|view| {
-            let told_ns = view.header().now.steady_ns;
-            let (at_ns, seq) = (told_ns, u64::MAX);
-            let deadline = view.next_timer(Timer::Timeout, Some(Deadline { at_ns, seq }))?;
-            let backoff = view.next_timer(Timer::Backoff, None)?;
-            let ends = [
-                deadline.map(|(deadline, _)| deadline.at_ns),
-                backoff.map(|(due, _)| due.at_ns),
-            ];
-            let first_ns = ends.into_iter().flatten().min();
-            // The used capacity of limits is released according to this time, too.
-            let has_limits = view
-                .controls()
-                .limits()
-                .iter()
-                .any(|limit| limit.kept.per_s > 0);
-            let longest_ns = match has_limits {
-                true => MAX_TIME_GAP_WITH_TIMERS_NS,
-                false => MAX_TIME_GAP_NS,
-            };
-            let untold_ns = first_ns.map_or(longest_ns, |first_ns| {
-                let tenth_ns = first_ns.saturating_sub(told_ns) / 10;
-                tenth_ns.min(MAX_TIME_GAP_WITH_TIMERS_NS)
-            });
-            Ok(now_ns.saturating_sub(told_ns) > untold_ns)
-        })
-    }
-}
-
-/// Moves tasks to other groups after a queue's settings change or a limit is added, while this node is the leader.
-pub async fn regroup(node: Node) {
-    loop {
-        tokio::time::sleep(MAX_POLL_INTERVAL).await;
-        if !node.is_ready_leader() {
-            continue;
-        }
-        let regrouped = match node.read_local(|view| Ok(next_regroup(view.controls()))) {
-            Ok(None) => continue,
-            Ok(Some(regroup)) => {
-                let step = |limit| {
-                    Kind::Regroup(durable::Regroup {
-                        limit,
-                        ..regroup.clone()
-                    })
-                };
-                node.run_in_steps(&mut StepThrottle::foreground(REGROUP_STEP), step)
-                    .await
-            }
-            Err(error) => Err(error),
-        };
-        if let Err(error) = regrouped {
-            tracing::warn!(%error, "cannot move tasks to their groups; will retry");
-        }
-    }
-}
-
-/// The next tasks to move: those of a queue whose settings have changed, then those of a new limit.
-fn next_regroup(controls: &Controls) -> Option<durable::Regroup> {
-    let regroup = |queue: &str, prepared: &str| durable::Regroup {
-        queue: queue.to_owned(),
-        prepared: prepared.to_owned(),
-        ..Default::default()
-    };
-    if let Some(queue) = controls.regrouping().first() {
-        return Some(regroup(queue, ""));
-    }
-    let mut limits = controls.limits().iter();
-    let limit = limits.find(|limit| !limit.is_enforced())?;
-    Some(regroup("", &limit.name))
-}
-
-/// Makes delayed tasks claimable as soon as they are due, while this node is the leader.
-pub async fn promote_delayed(node: Node) {
-    let mut look = MAX_POLL_INTERVAL;
-    loop {
-        tokio::time::sleep(look).await;
-        look = MAX_POLL_INTERVAL;
-        if !node.is_ready_leader() {
-            continue;
-        }
-        let ripened = match node.first_delay() {
-            Ok(None) => continue,
-            Ok(Some(wait)) if !wait.is_zero() => {
-                look = wait.clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
-                continue;
-            }
-            Ok(Some(_)) => node.promote_all().await,
-            Err(error) => Err(error),
-        };
-        match ripened {
-            // Another one may be due soon.
-            Ok(()) => look = MIN_POLL_INTERVAL,
-            Err(error) => {
-                tracing::warn!(%error, "cannot make due tasks claimable; will retry");
-            }
-        }
-    }
-}
-
-/// Writes the time to the log when there are no other writes, while this node is the leader. After all nodes have
-/// stopped, the steady time resumes from the last log entry. Without these entries, timeouts and backoffs might never
-/// expire on nodes that restart often.
-pub async fn persist_time(node: Node) {
-    loop {
-        tokio::time::sleep(TIME_INTERVAL).await;
-        if !node.is_ready_leader() {
-            continue;
-        }
-        let told = match node.is_logged_time_stale() {
-            Ok(false) => continue,
-            // Any log entry carries the time.
-            Ok(true) => node.promote_all().await,
-            Err(error) => Err(error),
-        };
-        if let Err(error) = told {
-            tracing::debug!(%error, "cannot write the current time to the log; will retry");
-        }
     }
 }
 

@@ -3,6 +3,8 @@
 //! The entry size adapts to the load: while the disks sync one entry, commands accumulate for the next
 //! (`group_commit`). A follower's batch goes into the entry as received, still encoded.
 
+mod waiting_claims;
+
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +14,7 @@ use futures::future::OptionFuture;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
+use self::waiting_claims::add_waiting_claims;
 use super::follower_wait::{EntryItem, FollowerWait};
 use super::group_commit::{ExpectedClients, drain_available, gather};
 use super::pacing::Pacing;
@@ -42,10 +45,6 @@ const OVERDUE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const DISK_TIMEOUT: Duration = Duration::from_millis(7500);
 /// The route of this node's own batches, which are never forwarded.
 const LOCAL_ROUTE: u64 = 0;
-/// The maximum number of an entry's commands that are decoded in order to wake claims.
-const MAX_FORECAST_COMMANDS: usize = 128;
-/// How often an entry waits for woken claims, since further commands may arrive with them.
-const MAX_WAKE_ROUNDS: usize = 2;
 
 /// Wakes the claims that these commands will give a task. Returns whether there were any.
 pub type WakeClaims = Box<dyn Fn(&mut dyn Iterator<Item = Command>) -> bool + Send + Sync>;
@@ -156,30 +155,6 @@ fn next_start(
     let is_full = under_way.len() >= window
         || !raft.is_single_node() && under_way.front().is_some_and(is_late);
     (is_full, delay.filter(|_| !is_full))
-}
-
-/// Wakes the claims that the next entry can serve, and collects them behind its other commands.
-async fn add_waiting_claims(
-    wake: &WakeClaims,
-    items: &mut mpsc::Receiver<OrdererInput>,
-    waiting: &mut Vec<OrdererInput>,
-) {
-    let mut examined = 0;
-    for _ in 0..MAX_WAKE_ROUNDS {
-        let new = &waiting[examined..group_len(waiting)];
-        examined += new.len();
-        if !wake_for(wake, new) {
-            return;
-        }
-        gather(items, waiting, MAX_GROUP_ITEMS, &ExpectedClients::default()).await;
-    }
-}
-
-fn wake_for(wake: &WakeClaims, items: &[OrdererInput]) -> bool {
-    let commands = items
-        .iter()
-        .flat_map(|item| Commands::decode_each(item.commands()));
-    wake(&mut commands.take(MAX_FORECAST_COMMANDS))
 }
 
 /// Rejects this node's commands that have waited too long behind the entry proposed at `since`. Once that entry itself
