@@ -1,13 +1,15 @@
 //! Translates submit requests into commands, and schedule templates back into requests.
 
+mod schedule_templates;
+
 use bytes::Bytes;
 use uuid::Uuid;
 
 use super::limit_fields;
-use super::responses;
 use super::translator::{Translator, or_default, uuid_to_bytes};
 use super::validate::{self, CheckResult};
 use crate::proto::{durable, v1alpha1 as api};
+pub use schedule_templates::template_to_request;
 
 /// The default backoff factor: each delay is twice the previous one.
 const DEFAULT_BACKOFF_FACTOR_PERCENT: i64 = 200;
@@ -129,71 +131,6 @@ impl Translator {
             validate::backoff("retry_backoff", backoff)?;
         }
         validate::metadata("metadata", request.metadata.iter())
-    }
-}
-
-/// Converts a schedule's template to a request, which clients can send back to put the schedule again.
-pub fn template_to_request(submit: durable::Submit) -> api::SubmitTaskRequest {
-    // No `..`, so that the compiler reports any new field here.
-    let durable::Submit {
-        uuid: _,
-        client_uuid: _,
-        queue,
-        current_state,
-        auto_target_state,
-        timeout_s,
-        priority,
-        payload,
-        claim_timeout_s,
-        not_before_ns,
-        unique_key,
-        metadata,
-        max_attempts,
-        backoff,
-        is_default_timeout,
-        times_out_waiting,
-        queue_max_attempts,
-        queue_backoff,
-        keeps_result,
-        expires_s,
-        unique_mode,
-        after: _,
-        before: _,
-        if_part_fails: _,
-        unseen: _,
-        run,
-        after_queues: _,
-        before_queues: _,
-        costs,
-    } = submit;
-    api::SubmitTaskRequest {
-        queue,
-        current_state,
-        auto_target_state: match times_out_waiting {
-            true => auto_target_state,
-            false => String::new(),
-        },
-        timeout: match is_default_timeout {
-            true => 0,
-            false => timeout_s,
-        },
-        payload,
-        priority,
-        not_before: not_before_ns,
-        unique_key,
-        metadata,
-        claim_timeout: claim_timeout_s,
-        max_attempts,
-        retry_backoff: backoff.map(|backoff| responses::backoff_to_proto(backoff.into())),
-        queue_max_attempts,
-        queue_retry_backoff: queue_backoff,
-        keep_result: keeps_result,
-        expires_in: expires_s,
-        unique_mode,
-        run,
-        costs: responses::units_to_proto(&costs),
-        // A template has no uuid and no dependencies.
-        ..Default::default()
     }
 }
 

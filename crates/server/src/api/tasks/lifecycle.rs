@@ -1,6 +1,8 @@
 //! Calls for the task lifecycle: claim, update, extend, fail, release, cancel and timeout sweeps. See also `submit` and
 //! `completions`.
 
+mod batches;
+
 use std::pin::pin;
 use std::sync::OnceLock;
 
@@ -9,7 +11,7 @@ use tonic::{Request, Response, Status};
 
 use super::capabilities::{Capabilities, queues_of};
 use super::claim_next::ClaimNext;
-use super::{batch, cancel_notices, overruns, worker_identity};
+use super::{cancel_notices, overruns, worker_identity};
 use crate::api::convert::limit_warnings::limit_warnings;
 use crate::api::convert::responses::{self, saturating_i64};
 use crate::api::convert::update_warnings::UpdateWarnings;
@@ -28,6 +30,7 @@ use crate::node::{ClaimCall, WaitTime, claim_in};
 use crate::proto::durable::command::Kind;
 use crate::proto::v1alpha1::*;
 use crate::queue::Outcome;
+pub use batches::claim_batch;
 
 pub async fn claim(
     backend: &Backend,
@@ -54,37 +57,6 @@ pub async fn claim(
     Ok(claimed
         .await?
         .map(|(task, capabilities)| GetNextTaskResponse { task, capabilities }))
-}
-
-pub async fn claim_batch(
-    backend: &Backend,
-    request: Request<GetNextTasksRequest>,
-    call: &CallRunner,
-) -> Result<Response<GetNextTasksResponse>, Status> {
-    let next = request.get_ref().next.as_ref();
-    let wait_ms = next.map_or(0, |next| next.wait_ms);
-    let read = |request| {
-        let version = backend.node.version();
-        let claim = backend.translator.claim_tasks(request, version)?;
-        Ok(Kind::ClaimTasks(claim))
-    };
-    let claimed = run_claim(
-        backend,
-        call,
-        request,
-        wait_ms,
-        read,
-        |outcome| match outcome {
-            Some(outcome) => batch::tasks_from_outcome(outcome, responses::claimed_task_to_proto),
-            None => Ok(Vec::new()),
-        },
-    );
-    Ok(claimed
-        .await?
-        .map(|(tasks, capabilities)| GetNextTasksResponse {
-            tasks,
-            capabilities,
-        }))
 }
 
 /// Executes the claim that `read` builds from the request, and waits for a task for as long as the request specifies.

@@ -1,0 +1,31 @@
+//! `SubmitTasks`.
+
+use tonic::{Request, Response, Status};
+
+use crate::api::convert::key_warnings::KeyedSubmits;
+use crate::api::convert::responses;
+use crate::api::request::backend::Backend;
+use crate::api::request::call_runner::CallRunner;
+use crate::api::tasks::batch;
+use crate::api::tasks::payload_placeholder::Placeholder;
+use crate::proto::durable::command::Kind;
+use crate::proto::v1alpha1::*;
+
+pub async fn submit_batch(
+    backend: &Backend,
+    request: Request<SubmitTasksRequest>,
+    call: &CallRunner,
+) -> Result<Response<SubmitTasksResponse>, Status> {
+    let placeholder = Placeholder::new(request.metadata(), &request.get_ref().tasks);
+    let work = |request, terms| async move {
+        let uuids = backend.uuid_generator();
+        let batch = Kind::SubmitTasks(backend.translator.submit_tasks(request, uuids)?);
+        let keyed = KeyedSubmits::of(&batch);
+        let outcome = backend.execute(batch, terms).await?;
+        let warnings = keyed.warnings(&backend.node, &outcome);
+        let mut tasks = batch::tasks_from_outcome(outcome, responses::task_to_proto)?;
+        placeholder.replace_payloads(&mut tasks);
+        Ok(SubmitTasksResponse { tasks, warnings })
+    };
+    call.run_write(request, work).await
+}
