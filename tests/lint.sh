@@ -101,7 +101,7 @@ reference() {
 }
 
 manual() {
-    "$venv/bin/python" -m pytest -q -rfEs -p no:cacheprovider tests/python/docs/test_{links,site}.py
+    "$venv/bin/python" -m pytest -q -rfEs -p no:cacheprovider tests/python/docs/test_{links,site,tour}.py
 }
 
 # Checks only Rust code: linking, and the C code of mimalloc, need Apple's SDK. The workflow's macOS job covers those.

@@ -129,6 +129,7 @@ scripts!(
     keys,
     late,
     leases,
+    lifecycle,
     limits_by_key,
     limits_changes,
     limits_ends,
