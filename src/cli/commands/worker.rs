@@ -140,14 +140,15 @@ fn format_workers(response: &ListConnectedWorkersResponse, with_tasks: bool) -> 
     ])];
     for worker in workers.iter().filter(|_| with_tasks) {
         tasks.extend(worker.tasks.iter().map(|task| {
-            let names = [&task.uuid, &worker.name, &task.queue, &task.function]
-                .map(|name| escape_name(name));
-            names
+            let names = [&worker.name, &task.queue, &task.function].map(|name| escape_name(name));
+            [escape_control(&task.uuid)]
                 .into_iter()
+                .chain(names)
                 .chain([task.attempt.to_string(), format_run_time(task, now_ns)])
                 .collect()
         }));
     }
+    remove_empty_columns(&mut tasks, &["uuid"]);
     match tasks.len() {
         1 => format_table(&rows),
         _ => format_table(&rows) + "\n" + &format_table(&tasks),

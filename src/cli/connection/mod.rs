@@ -4,6 +4,7 @@ pub mod address;
 pub mod client;
 pub mod endpoint;
 mod failover;
+pub mod permissions;
 pub mod tls;
 pub mod token;
 pub mod unknown_function;

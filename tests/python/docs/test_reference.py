@@ -84,8 +84,8 @@ def test_exported_metrics_have_the_documented_type_help_and_labels(cluster):
 
 def test_calls_require_the_documented_roles(start, tmp_path):
     roles = Roles()
-    *basic, operate, admin = roles.required("WhoAmI")
-    includes = {role: {role} for role in basic} | {operate: {*basic, operate}, admin: {*basic, operate, admin}}
+    every = set(roles.required("WhoAmI"))
+    includes = {role: {role} for role in every} | {"read": {"read", "monitor"}, "operate": every - {"admin"}, "admin": every}
     with open(tmp_path / "access.toml", "w", encoding="utf-8") as access:
         for role in includes:
             digest = corndogs("access", "token", str(tmp_path / role)).strip()

@@ -13,8 +13,8 @@ _CALL = r"(\w+): \w+\([\w:]+\)((?s:.*?));(?=\s*\Z|\s*\n {8}\w+: )"
 # Checks that name several sets of roles. The first set is always required; the note explains the others.
 _NOTES = {
     "SubmitTask": (
-        ["SUBMIT", "ANY_ROLE"],
-        "`after` requires any role on the queues of the tasks that it names, and `before` requires {SUBMIT} on them.",
+        ["SUBMIT", "INSPECT"],
+        "`after` requires {INSPECT} on the queues of the tasks that it names, and `before` requires {SUBMIT} on them.",
     ),
     "CleanUpTimedOut": (
         ["WORK", "OPERATE"],
@@ -22,7 +22,7 @@ _NOTES = {
     ),
     "SignalTask": (["SUBMIT", "OPERATE"], "`ends_wait` requires {OPERATE} instead."),
     "WriteRecords": (["CANCEL", "WORK"], "The record `corndogs.canceled` requires {WORK}."),
-    "ReadRecords": (["ANY_ROLE"], "The records `corndogs.canceled` and `corndogs.bodies` require {WORK} or {READ}."),
+    "ReadRecords": (["INSPECT"], "The records `corndogs.canceled` and `corndogs.bodies` require {WORK} or {READ}."),
     "FinishAttempt": (["WORK"], "Its tasks and records require the roles of the equivalent calls."),
     "UpdateTasks": (["OPERATE", "WORK"], "If the filter selects exactly one uuid, {WORK} is sufficient."),
 }
@@ -44,7 +44,7 @@ class Roles:
             constant: list(names.values())
             if roles == "Role::ALL"
             else [names[r] for r in re.findall(r"::(\w+)", roles)]
-            for constant, roles in re.findall(r"const (\w+): &\[Role\] = &(.*);", source.read(_AUTHORIZATION))
+            for constant, roles in re.findall(r"const (\w+): &\[Role\] = &([^;]*);", source.read(_AUTHORIZATION))
         }
         self._all = list(names.values())
         self._skew = values.formatted("nanoseconds", "api/routes.rs", "MAX_CLOCK_SKEW_NS")
@@ -81,4 +81,8 @@ class Roles:
 
     def _text(self, constant: str) -> str:
         roles = self._sets[constant]
-        return "any" if roles == self._all else " or ".join(map(markup.code, roles))
+        if roles == self._all:
+            return "any"
+        # The page's introduction states which roles these two include.
+        basic = [role for role in roles if role not in ("operate", "admin")]
+        return " or ".join(map(markup.code, basic or roles))

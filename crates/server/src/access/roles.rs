@@ -12,23 +12,26 @@ pub enum Role {
     Submit,
     /// Claims and finishes tasks.
     Work,
-    /// Reads tasks, statistics and settings.
+    /// Reads tasks, statistics and settings; includes `Monitor`.
     #[serde(alias = "look")]
     Read,
     /// Runs bulk operations, and changes queues and schedules; includes the three roles above.
     Operate,
     /// Changes the cluster and takes backups; includes all other roles.
     Admin,
+    /// Reads statistics, settings and incidents, but no task's content.
+    Monitor,
 }
 
 impl Role {
     /// All roles.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Submit,
         Self::Work,
         Self::Read,
         Self::Operate,
         Self::Admin,
+        Self::Monitor,
     ];
 
     /// The role's name in the access file.
@@ -39,6 +42,7 @@ impl Role {
             Self::Read => "read",
             Self::Operate => "operate",
             Self::Admin => "admin",
+            Self::Monitor => "monitor",
         }
     }
 
@@ -55,6 +59,7 @@ impl Role {
         match self {
             Self::Admin => true,
             Self::Operate => other != Self::Admin,
+            Self::Read => matches!(other, Self::Read | Self::Monitor),
             _ => self == other,
         }
     }

@@ -162,7 +162,12 @@ pub fn parse(
     let anybody_changes = file.anybody.iter().flat_map(|anybody| &anybody.may);
     let anybody_changes = anybody_changes
         .filter(|allowed| !allowed.queues.is_empty())
-        .any(|allowed| allowed.roles.iter().any(|role| *role != Role::Read));
+        .any(|allowed| {
+            allowed
+                .roles
+                .iter()
+                .any(|role| !matches!(role, Role::Read | Role::Monitor))
+        });
     let has_tokens = has_token_files || rules.accepts_tokens();
     if !has_tokens && rules.by_certificate.is_empty() && !anybody_changes {
         return Err(

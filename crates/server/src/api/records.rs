@@ -6,6 +6,7 @@ use tonic::Status;
 use crate::access::{Role, RoleScope};
 use crate::api::convert::records::{require_name, translate};
 use crate::api::convert::validate;
+use crate::api::request::authorization::INSPECT;
 use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::{LongPoll, LongPollRequest};
 use crate::api::request::command_context::CommandContext;
@@ -59,7 +60,7 @@ pub fn reader_roles(request: &ReadRecordsRequest) -> &'static [Role] {
         .any(|query| LISTING_KEYS.iter().any(|key| query.key.starts_with(key)))
     {
         true => &[Role::Work, Role::Read],
-        false => &Role::ALL,
+        false => INSPECT,
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! A call's metrics, authorization, audit record, and gRPC and Connect routes are all derived from its entry here.
 //! `docs/operations/authentication.md` lists the calls and their roles, and a test compares that table with the server.
+//! Only calls that require `COUNT` or `MONITOR` admit the role `monitor`, so their responses must omit the content of tasks.
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ use super::request::audit::{
     AuditContext, summarize_request, summarize_settings_request, summarize_update,
 };
 use super::request::authorization::{
-    ADMIN, ANY_ROLE, AccessControlled, CANCEL, OPERATE, READ, RoleCheck, SUBMIT, WORK,
+    ADMIN, AccessControlled, CANCEL, COUNT, INSPECT, MONITOR, OPERATE, READ, RoleCheck, SUBMIT,
+    WORK,
 };
 use super::request::backend::Backend;
 use super::request::call_runner::CallRunner;
@@ -110,7 +112,7 @@ calls! {
         SubmitTask: delegate(submit::submit),
             SubmitTaskRequest: |r, needs| {
                 needs.require_on_queue(SUBMIT, &r.queue)?;
-                r.after.iter().try_for_each(|part| needs.require_on_task(ANY_ROLE, part, "", 0))?;
+                r.after.iter().try_for_each(|part| needs.require_on_task(INSPECT, part, "", 0))?;
                 r.before.iter().try_for_each(|join| needs.require_on_task(SUBMIT, join, "", 0))
             };
         SubmitTasks: delegate(submit::submit_batch),
@@ -192,21 +194,21 @@ calls! {
             audit: |r, _| Some(steps::audit_subject(r));
         GetStep: run_long_poll(steps::get_one),
             GetStepRequest: |r, needs| match r.unique_key.is_empty() {
-                true => needs.require_on_task(ANY_ROLE, &r.uuid, "", 0),
-                false => needs.require_on_queue(ANY_ROLE, &r.queue),
+                true => needs.require_on_task(INSPECT, &r.uuid, "", 0),
+                false => needs.require_on_queue(INSPECT, &r.queue),
             };
         GetSteps: run_read(steps::get),
-            GetStepsRequest: |r, needs| needs.require_on_task(ANY_ROLE, &r.uuid, "", 0);
+            GetStepsRequest: |r, needs| needs.require_on_task(INSPECT, &r.uuid, "", 0);
 
         GetTaskStateByID: run_read(inspect::get_state),
-            GetTaskStateByIdRequest: |r, needs| needs.require_on_task(ANY_ROLE, &r.uuid, "", 0);
+            GetTaskStateByIdRequest: |r, needs| needs.require_on_task(INSPECT, &r.uuid, "", 0);
         GetTask: run_long_poll(inspect::get_task),
             GetTaskRequest: |r, needs| match r.unique_key.is_empty() {
-                true => needs.require_on_task(ANY_ROLE, &r.uuid, "", 0),
-                false => needs.require_on_filter(ANY_ROLE, &r.queue, RoleScope::AnyQueue),
+                true => needs.require_on_task(INSPECT, &r.uuid, "", 0),
+                false => needs.require_on_filter(INSPECT, &r.queue, RoleScope::AnyQueue),
             };
         GetTaskHistory: run_read(inspect::get_history),
-            GetTaskHistoryRequest: |r, needs| needs.require_on_task(ANY_ROLE, &r.uuid, "", 0);
+            GetTaskHistoryRequest: |r, needs| needs.require_on_task(INSPECT, &r.uuid, "", 0);
         // Each write is authorized separately. Repeating one is harmless, so the call stores no idempotency record.
         WriteTaskLogs: run_read(logs::write),
             WriteTaskLogsRequest: |_, needs| needs.require(WORK, RoleScope::AnyQueue);
@@ -219,7 +221,7 @@ calls! {
             },
             audit: |r, _| Some(summarize_request(r));
         GetParts: run_read(parts::get),
-            GetPartsRequest: |r, needs| needs.require_on_task(ANY_ROLE, &r.uuid, "", 0);
+            GetPartsRequest: |r, needs| needs.require_on_task(INSPECT, &r.uuid, "", 0);
         ListTasks: run_read(list::list),
             ListTasksRequest: |r, needs| {
                 let queue = r.filter.as_ref().map_or("", |filter| &filter.queue);
@@ -231,7 +233,7 @@ calls! {
             ListCausesRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
 
         GetRun: run_long_poll(get_run::get),
-            GetRunRequest: |_, needs| needs.require(ANY_ROLE, RoleScope::AnyQueue);
+            GetRunRequest: |_, needs| needs.require(INSPECT, RoleScope::AnyQueue);
         ListRuns: run_read(list_runs::list),
             ListRunsRequest: |_, needs| needs.require(READ, RoleScope::AnyQueue);
         // The command carries the queues on which the caller has the role (`cancel_run`).
@@ -263,36 +265,36 @@ calls! {
             audit: |r, act| (act.may_operate || single_target(r).is_none()).then(|| summarize_update(r)), act: |r| r.target.as_ref();
 
         GetQueues: run_read(counts::get_queues),
-            GetQueuesRequest: |_, needs| needs.require(ANY_ROLE, RoleScope::AnyQueue);
+            GetQueuesRequest: |_, needs| needs.require(COUNT, RoleScope::AnyQueue);
         GetQueueTaskCounts: run_read(counts::get_by_queue),
-            GetQueueTaskCountsRequest: |_, needs| needs.require(ANY_ROLE, RoleScope::AnyQueue);
+            GetQueueTaskCountsRequest: |_, needs| needs.require(COUNT, RoleScope::AnyQueue);
         GetTaskStateCounts: run_read(counts::get_by_state),
-            GetTaskStateCountsRequest: |r, needs| needs.require_on_filter(ANY_ROLE, &r.queue, RoleScope::AnyQueue);
+            GetTaskStateCountsRequest: |r, needs| needs.require_on_filter(COUNT, &r.queue, RoleScope::AnyQueue);
         GetQueueAndStateCounts: run_read(counts::get_by_queue_and_state),
-            GetQueueAndStateCountsRequest: |_, needs| needs.require(ANY_ROLE, RoleScope::AnyQueue);
+            GetQueueAndStateCountsRequest: |_, needs| needs.require(COUNT, RoleScope::AnyQueue);
 
         GetOverview: run_read(overview::get),
-            GetOverviewRequest: |_, needs| needs.require(READ, RoleScope::AnyQueue);
+            GetOverviewRequest: |_, needs| needs.require(MONITOR, RoleScope::AnyQueue);
         GetQueueFigures: run_read(stats::get_queues),
-            GetQueueFiguresRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
+            GetQueueFiguresRequest: |r, needs| needs.require_on_filter(MONITOR, &r.queue, RoleScope::AnyQueue);
         GetPipeline: run_read(pipeline::get),
-            GetPipelineRequest: |r, needs| needs.require(READ, RoleScope::Queue(&r.queue));
+            GetPipelineRequest: |r, needs| needs.require(MONITOR, RoleScope::Queue(&r.queue));
         GetFunctions: run_read(stats::get_functions),
-            GetFunctionsRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
+            GetFunctionsRequest: |r, needs| needs.require_on_filter(MONITOR, &r.queue, RoleScope::AnyQueue);
         GetWorkers: run_read(stats::get_workers),
-            GetWorkersRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
+            GetWorkersRequest: |r, needs| needs.require_on_filter(MONITOR, &r.queue, RoleScope::AnyQueue);
         ListConnectedWorkers: run_read(connected_workers::list),
-            ListConnectedWorkersRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
+            ListConnectedWorkersRequest: |r, needs| needs.require_on_filter(MONITOR, &r.queue, RoleScope::AnyQueue);
         GetHistory: run_read(stats::get_history),
-            GetHistoryRequest: |r, needs| needs.require_on_filter(READ, &r.queue, RoleScope::AnyQueue);
+            GetHistoryRequest: |r, needs| needs.require_on_filter(MONITOR, &r.queue, RoleScope::AnyQueue);
 
         SetQueue: run_audited(setting_changes::set_queue),
             SetQueueRequest: |r, needs| needs.require(OPERATE, RoleScope::Queue(&r.queue)),
             audit: |r, _| Some(summarize_settings_request(r));
         GetQueue: run_read(settings::get),
-            GetQueueRequest: |r, needs| needs.require(ANY_ROLE, RoleScope::Queue(&r.queue));
+            GetQueueRequest: |r, needs| needs.require(COUNT, RoleScope::Queue(&r.queue));
         ListQueueSettings: run_read(settings::list),
-            ListQueueSettingsRequest: |_, needs| needs.require(READ, RoleScope::AnyQueue);
+            ListQueueSettingsRequest: |_, needs| needs.require(MONITOR, RoleScope::AnyQueue);
 
         // The queues of an existing limit are checked when the command is built (`limit_changes`).
         SetLimit: run_audited(setting_changes::set_limit),
@@ -303,7 +305,7 @@ calls! {
             },
             audit: |r, _| Some(limit_changes::audit_subject(r));
         GetLimits: run_read(limit_usage::get),
-            GetLimitsRequest: |_, needs| needs.require(READ, RoleScope::AnyQueue);
+            GetLimitsRequest: |_, needs| needs.require(MONITOR, RoleScope::AnyQueue);
         PauseLimit: run_audited(setting_changes::pause_limit),
             PauseLimitRequest: |_, needs| needs.require(OPERATE, RoleScope::AnyQueue),
             audit: |r, _| Some(summarize_request(r));
@@ -320,7 +322,7 @@ calls! {
                 r.records.iter().try_for_each(|writes| writes.check(needs))
             };
         FindTasks: run_read(id_lookup::find),
-            FindTasksRequest: |_, needs| needs.require(ANY_ROLE, RoleScope::AnyQueue);
+            FindTasksRequest: |_, needs| needs.require(INSPECT, RoleScope::AnyQueue);
     }
 
     "corndogs.v1alpha1.RecordService" {
@@ -332,7 +334,7 @@ calls! {
             audit: |r, _| celery::control::audit_subject(r);
         ReadRecords: run_long_poll(records::read),
             ReadRecordsRequest: |r, needs| {
-                needs.require(ANY_ROLE, RoleScope::Queue(&r.namespace))?;
+                needs.require(INSPECT, RoleScope::Queue(&r.namespace))?;
                 needs.require(records::reader_roles(r), RoleScope::Queue(&r.namespace))
             };
     }
@@ -343,11 +345,11 @@ calls! {
             PutScheduleRequest: |_, needs| needs.require(OPERATE, RoleScope::AllQueues),
             audit: |r, _| Some(format!("{}: {}{}", r.name, r.cron, if r.paused { ", paused" } else { "" }));
         GetSchedule: run_read(schedules::get),
-            GetScheduleRequest: |_, needs| needs.require(READ, RoleScope::AllQueues);
+            GetScheduleRequest: |_, needs| needs.require(MONITOR, RoleScope::AllQueues);
         CheckSchedule: run_read(schedules::check),
             CheckScheduleRequest: |_, needs| needs.require(READ, RoleScope::AllQueues);
         ListSchedules: run_read(schedules::list),
-            ListSchedulesRequest: |_, needs| needs.require(READ, RoleScope::AllQueues);
+            ListSchedulesRequest: |_, needs| needs.require(MONITOR, RoleScope::AllQueues);
         DeleteSchedule: run_audited(setting_changes::delete_schedule),
             DeleteScheduleRequest: |_, needs| needs.require(OPERATE, RoleScope::AllQueues),
             audit: |r, _| Some(r.name.clone());
@@ -358,7 +360,7 @@ calls! {
 
     "corndogs.cluster.v1alpha1.ClusterService" {
         Status: run_read(cluster::get_status),
-            StatusRequest: |_, needs| needs.require(READ, RoleScope::AnyQueue);
+            StatusRequest: |_, needs| needs.require(MONITOR, RoleScope::AnyQueue);
         Change: run_admin(cluster::change),
             ChangeRequest: |_, needs| needs.require(ADMIN, RoleScope::AllQueues),
             audit: |r, _| Some(r.change.as_ref().map_or_else(String::new, |change| format!("{change:?}")));
@@ -377,7 +379,7 @@ calls! {
             TestNotificationRequest: |_, needs| needs.require(OPERATE, RoleScope::AllQueues),
             audit: |_, _| Some(String::new());
         WhoAmI: run_read(cluster::who_am_i),
-            WhoAmIRequest: |_, needs| needs.require(ANY_ROLE, RoleScope::AnyQueue);
+            WhoAmIRequest: |_, needs| needs.require(COUNT, RoleScope::AnyQueue);
     }
 
     "externalscaler.ExternalScaler" {

@@ -14,7 +14,7 @@ use super::bodies::RequestBody;
 use super::services::Services;
 use crate::access::{AccessDenied, ClientInfo, RoleScope};
 use crate::api::connect::{ConnectAdapter, error_response};
-use crate::api::request::authorization::READ;
+use crate::api::request::authorization::MONITOR;
 use crate::config::value::QuotedValue;
 
 /// The path of the metrics, which cover all queues.
@@ -99,7 +99,7 @@ fn authorize_scrape<'a, B>(
     let shown = shown.map(HeaderValue::as_bytes);
     let guard = &services()?.guard;
     let known = guard.authenticate(visitor.ok_or(AccessDenied::NoToken)?, shown)?;
-    Ok(known.caller.require_role(READ, RoleScope::AllQueues)?)
+    Ok(known.caller.require_role(MONITOR, RoleScope::AllQueues)?)
 }
 
 /// An error response in plain text.

@@ -147,11 +147,11 @@ fn format_uncounted(limit: &Limit, claims: &UncountedClaims) -> String {
     let causes: Vec<String> = causes
         .map(|(count, missing)| format!("{} without {missing}", format_units(*count)))
         .collect();
-    format!(
-        "uncounted claims: {} (most recently task {})\n",
-        causes.join(", "),
-        escape_control(&claims.last_uuid)
-    )
+    let latest = match &*claims.last_uuid {
+        "" => String::new(),
+        uuid => format!(" (most recently task {})", escape_control(uuid)),
+    };
+    format!("uncounted claims: {}{latest}\n", causes.join(", "))
 }
 
 /// The options and tiers of a limit, each after a semicolon.
@@ -256,10 +256,12 @@ fn format_status(taken: &LimitUse) -> String {
     if taken.paused_until > 0 {
         return format_pause(taken);
     }
-    let status = match (
-        taken.first_uuid.is_empty() || taken.first_uuid == taken.oversized_uuid,
-        taken.next_back,
-    ) {
+    // The role `monitor` gets no uuids.
+    let has_capacity = match &*taken.first_uuid {
+        "" => taken.first_needs == 0 || taken.first_needs == taken.oversized_needs,
+        uuid => uuid == taken.oversized_uuid,
+    };
+    let status = match (has_capacity, taken.next_back) {
         (true, _) => None,
         (false, 0) => Some("full".to_owned()),
         (false, back) if is_smoothing(taken) => {
@@ -267,12 +269,13 @@ fn format_status(taken: &LimitUse) -> String {
         }
         (false, back) => Some(format!("full, capacity returns {}", format_relative(back))),
     };
-    let oversized = (!taken.oversized_uuid.is_empty()).then(|| {
-        let (task, needs) = (
-            escape_control(&taken.oversized_uuid),
-            format_units(taken.oversized_needs),
-        );
-        format!("task {task} needs {needs} and can never fit: {OVERSIZED_REMEDY}")
+    let oversized = (taken.oversized_needs > 0).then(|| {
+        let task = match &*taken.oversized_uuid {
+            "" => "a task".to_owned(),
+            uuid => format!("task {}", escape_control(uuid)),
+        };
+        let needs = format_units(taken.oversized_needs);
+        format!("{task} needs {needs} and can never fit: {OVERSIZED_REMEDY}")
     });
     let parts: Vec<String> = status.into_iter().chain(oversized).collect();
     match parts.is_empty() && taken.waiting > 0 {

@@ -97,7 +97,7 @@ fn format_recent(recent: &[ScheduleOutcome]) -> String {
             escape_control(task.last_error.lines().next().unwrap_or_default()),
         ]
     }));
-    remove_empty_columns(&mut rows, &["run_time", "error"]);
+    remove_empty_columns(&mut rows, &["run_time", "uuid", "error"]);
     format_table(&rows)
 }
 
@@ -126,6 +126,10 @@ pub fn format_schedule(schedule: Option<&Schedule>) -> String {
         0 => "none".to_owned(),
         ns => format_timestamp(ns),
     };
+    let no_uuid = match schedule.submitted {
+        0 => "none",
+        _ => "omitted",
+    };
     let mut pairs = vec![
         ("name", escape_name(&schedule.name)),
         ("cron", escape_control(&schedule.cron)),
@@ -137,7 +141,7 @@ pub fn format_schedule(schedule: Option<&Schedule>) -> String {
             "last_tick",
             at(schedule.last_tick) + manual_suffix(schedule),
         ),
-        ("last_task_uuid", or(&schedule.last_task_uuid, "none")),
+        ("last_task_uuid", or(&schedule.last_task_uuid, no_uuid)),
         ("submitted", schedule.submitted.to_string()),
         (
             "skipped",
@@ -186,6 +190,18 @@ pub fn format_schedule(schedule: Option<&Schedule>) -> String {
         text.push_str(&format_section("task", &format_template(task)));
     }
     text
+}
+
+/// Formats a schedule of whose task the caller may see only the names.
+pub fn format_monitored_schedule(schedule: &Schedule) -> String {
+    let queue = schedule.task.as_ref().map_or("", |task| &task.queue);
+    let mut pairs = vec![("queue", escape_name(queue))];
+    pairs.extend(function_of(schedule).map(|function| ("function", function)));
+    let timing = Schedule {
+        task: None,
+        ..schedule.clone()
+    };
+    format_schedule(Some(&timing)) + &format_section("task", &format_pairs(&pairs))
 }
 
 fn format_template(task: &SubmitTaskRequest) -> String {

@@ -2,12 +2,13 @@
 
 use corndogs_console::CommandError;
 
-use super::display::format_schedule;
+use super::display::{format_monitored_schedule, format_schedule};
 use crate::cli::connection::client::{ClientFlags, ScheduleService};
+use crate::cli::connection::permissions::Permissions;
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::name_hints;
 use crate::proto::v1alpha1::{
-    GetScheduleRequest, GetScheduleResponse, ListSchedulesRequest, ListSchedulesResponse,
+    GetScheduleRequest, GetScheduleResponse, ListSchedulesRequest, ListSchedulesResponse, Schedule,
 };
 
 const UNKNOWN_SCHEDULE_MESSAGE: &str = "there is no schedule of that name";
@@ -33,8 +34,24 @@ pub async fn show_schedule(
     ticks: i32,
 ) -> Result<CommandOutput, CommandError> {
     let response = fetch_schedule(client, name, ticks).await?;
-    let output = client.render(&response, |r| format_schedule(r.schedule.as_ref()))?;
+    let output = match &response.schedule {
+        Some(schedule) if is_content_omitted(client, schedule).await => client
+            .render(&response, |_| format_monitored_schedule(schedule))?
+            .with_note(
+                "the task's payload and options are omitted, because they require the role read",
+            ),
+        schedule => client.render(&response, |_| format_schedule(schedule.as_ref()))?,
+    };
     Ok(fail_if_unknown(client, output, response.schedule.is_some(), name).await)
+}
+
+/// Whether the caller has only the role `monitor`. The schedule would otherwise appear to have the default options.
+async fn is_content_omitted(client: &ClientFlags, schedule: &Schedule) -> bool {
+    let Some(task) = schedule.task.as_ref().filter(|it| it.payload.is_empty()) else {
+        return false;
+    };
+    let caller = Permissions::fetch(client).await;
+    caller.is_ok_and(|caller| !caller.reads(&task.queue))
 }
 
 /// Returns `answer` if the schedule exists. Otherwise marks it as failed, with a suggestion of a similar name.

@@ -9,10 +9,10 @@ use serde::Serialize;
 use tonic::{Code, Request, Response};
 
 use super::keys::{Keys, quote_key};
-use super::permissions::Permissions;
 use crate::cli::commands::limit::{fetch_limits, fetch_queues};
 use crate::cli::commands::schedule::fetch_all_schedules;
 use crate::cli::connection::client::{ClientFlags, ScheduleService};
+use crate::cli::connection::permissions::Permissions;
 use crate::proto::v1alpha1::{
     CheckScheduleRequest, Limit, PutScheduleRequest, QueueSettings, RateLimit, Schedule,
 };

@@ -15,12 +15,12 @@ use super::keys::Keys;
 use super::objects::{
     CONCURRENT_CALLS, Id, Kind, Settings, check_schedule, needs_own_table, synchronizing_app,
 };
-use super::permissions::{OPERATE, Permissions, READ, covers};
 use super::replica::{Replica, declared_settings};
 use super::retention::{KeptRetention, keep_if_deleting};
 use super::writes::{Write, to_request};
 use crate::cli::commands::limit::fetch_limits;
 use crate::cli::connection::client::{ClientFlags, ClusterService};
+use crate::cli::connection::permissions::{OPERATE, Permissions, READ, covers};
 use crate::proto::cluster::StatusRequest;
 use crate::proto::v1alpha1::Schedule;
 use crate::queue::schedule::MAX_SCHEDULES;

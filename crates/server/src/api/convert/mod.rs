@@ -8,6 +8,7 @@ pub(super) mod limit_warnings;
 pub(crate) mod page_token;
 pub(super) mod postponed_cancel;
 pub(super) mod records;
+pub(super) mod redaction;
 pub(super) mod response_limit;
 pub(super) mod responses;
 pub mod results;

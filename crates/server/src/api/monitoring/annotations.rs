@@ -9,7 +9,7 @@ use tonic::Status;
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::{formatting, validate};
 use crate::api::request::audit::NO_CHANGED_SETTINGS;
-use crate::api::request::authorization::{OPERATE, READ};
+use crate::api::request::authorization::{MONITOR, OPERATE};
 use crate::api::request::backend::Backend;
 use crate::api::request::origin::CallOrigin;
 use crate::proto::cluster::{MarkRequest, MarkResponse};
@@ -70,8 +70,8 @@ pub fn list_in_window(
             "Mark" => true,
             "SetQueue" | "SetLimit" | "PauseLimit" if !affected.is_empty() => affected
                 .iter()
-                .all(|queue| caller.has_role(READ, RoleScope::Queue(queue))),
-            _ => caller.has_role(READ, RoleScope::AllQueues),
+                .all(|queue| caller.has_role(MONITOR, RoleScope::Queue(queue))),
+            _ => caller.has_role(MONITOR, RoleScope::AllQueues),
         };
         let is_ours = may_read
             && (affected.is_empty()
@@ -145,7 +145,7 @@ fn lost_worker_annotations(
     for (slot, subject, cell) in view.stats().rows_in(window) {
         if subject.kind == SubjectKind::Worker
             && queue.is_none_or(|queue| *subject.queue == *queue)
-            && caller.has_role(READ, RoleScope::Queue(&subject.queue))
+            && caller.has_role(MONITOR, RoleScope::Queue(&subject.queue))
         {
             let (seen_ns, expired) = workers.entry(&subject.worker).or_default();
             *seen_ns = cell.last_seen_ns().max(*seen_ns);
@@ -278,7 +278,7 @@ fn new_worker_annotations(
             subject.kind == SubjectKind::Worker
                 && !subject.worker.is_empty()
                 && queue.is_none_or(|queue| *subject.queue == *queue)
-                && caller.has_role(READ, RoleScope::Queue(&subject.queue))
+                && caller.has_role(MONITOR, RoleScope::Queue(&subject.queue))
         })
     };
     let mut first: BTreeMap<(&Name, &Name), i64> = BTreeMap::new();

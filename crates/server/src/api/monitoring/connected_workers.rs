@@ -1,4 +1,4 @@
-//! `ListConnectedWorkers`: a page of the roster, restricted to the queues that the caller may read.
+//! `ListConnectedWorkers`: a page of the roster, restricted to the queues that the caller may monitor.
 
 use std::sync::Arc;
 
@@ -8,9 +8,10 @@ use prost::Message;
 use tonic::Status;
 
 use crate::access::{Caller, RoleScope};
+use crate::api::convert::redaction;
 use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::validate::{self, CheckResult};
-use crate::api::request::authorization::READ;
+use crate::api::request::authorization::{MONITOR, READ};
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::diagnostics::worker_roster::{DISCONNECTED, Roster};
@@ -48,7 +49,7 @@ pub async fn list(
     validate::batch("page_size", page_size)?;
     let first = parse_page_token(&request.page_token)?;
     let roster = roster(backend).await?;
-    let sees = |queue: &String| caller.has_role(READ, RoleScope::Queue(queue));
+    let sees = |queue: &String| caller.has_role(MONITOR, RoleScope::Queue(queue));
     let is_selected =
         |queue: &String| (request.queue.is_empty() || *queue == request.queue) && sees(queue);
     let mut response = ListConnectedWorkersResponse {
@@ -88,6 +89,11 @@ pub async fn list(
         listed.states.truncate(MAX_NAMES);
         listed.tasks.retain(|task| sees(&task.queue));
         listed.tasks.truncate(MAX_TASKS);
+        for task in &mut listed.tasks {
+            if !caller.has_role(READ, RoleScope::Queue(&task.queue)) {
+                *task = redaction::running_task(task);
+            }
+        }
         bytes += listed.encoded_len();
         response.workers.push(listed);
     }

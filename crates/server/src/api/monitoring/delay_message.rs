@@ -3,9 +3,10 @@
 use corndogs_clock::durations;
 
 use super::late_stages::LateStage;
-use super::stage_message::StageMessage;
+use super::stage_message::{StageMessage, describe_task};
 use super::worker_messages::{IDLE_PUSH, describe_load, describe_overdue, describe_slowdown};
 use crate::api::convert::formatting::{escape_bidi, format_count, format_list, format_number};
+use crate::api::convert::redaction;
 use crate::api::convert::responses::saturating_i64;
 use crate::diagnostics::worker_roster::{QueueWorkers, Roster};
 use crate::now::Now;
@@ -160,8 +161,10 @@ pub struct DelayContext<'a> {
     pub roster: &'a Roster,
     /// The queues that have workers, but have had no task lately.
     pub unused_queues: Vec<&'a str>,
-    /// Whether the caller may read a queue.
+    /// Whether the caller may see a queue's statistics.
     pub sees: &'a dyn Fn(&str) -> bool,
+    /// Whether it may also learn the uuids of the queue's tasks.
+    pub may_read: &'a dyn Fn(&str) -> bool,
     pub now_ns: i64,
 }
 
@@ -210,7 +213,10 @@ impl DelayContext<'_> {
             facts.join("; ")
         ));
         Delay {
-            throttled_by: blockers.throttled_by(),
+            throttled_by: match (self.may_read)(&queue.name) {
+                true => blockers.throttled_by(),
+                false => blockers.throttled_by().map(redaction::limit_use),
+            },
             paused_limit_tasks: blockers.paused_limit_tasks,
             unintended_since_ns: blockers.unintended_since_ns,
             limits: blockers.limits,
@@ -223,7 +229,8 @@ impl DelayContext<'_> {
     /// Describes the limits and the workers of a queue that is not paused.
     fn describe_causes(&self, queue: &QueueSummary, blockers: &Blockers) -> Vec<String> {
         let max_in_flight = queue.settings.as_ref().map_or(0, |it| it.max_in_flight);
-        let mut facts = vec![describe_blocking_limits(&blockers.limits)];
+        let names_tasks = (self.may_read)(&queue.name);
+        let mut facts = vec![describe_blocking_limits(&blockers.limits, names_tasks)];
         if (1..=queue.tasks.in_flight + blockers.holds).contains(&max_in_flight) {
             facts.push(format!(
                 "its concurrency limit of {max_in_flight} is reached"
@@ -246,6 +253,7 @@ impl DelayContext<'_> {
                 queue: &queue.name,
                 roster: self.roster,
                 is_limited,
+                names_tasks,
                 now_ns: self.now_ns,
             };
             facts.extend(message.describe(&late.collect::<Vec<_>>()));
@@ -391,11 +399,14 @@ fn describe_limits(queue: &QueueSummary) -> String {
     }
 }
 
-fn describe_blocking_limits(blocking: &[BlockingLimit]) -> String {
+fn describe_blocking_limits(blocking: &[BlockingLimit], names_tasks: bool) -> String {
     let limits = blocking.iter().take(3).map(|blocking| {
         let of = if blocking.key.is_empty() { "" } else { " for " };
         let state = match blocking.oversized {
-            Some(uuid) => format!("lower than the cost of task {uuid}: it can never fit, so raise the amount or cancel the task"),
+            Some(uuid) => format!(
+                "lower than the cost of {}: it can never fit, so raise the amount or cancel the task",
+                describe_task(uuid, names_tasks)
+            ),
             None if blocking.is_paused => "paused".to_owned(),
             None => "at capacity".to_owned(),
         };

@@ -13,7 +13,7 @@ use crate::api::convert::statuses;
 use crate::api::convert::stored_bytes;
 use crate::api::convert::validate::{self, invalid};
 use crate::api::queues::settings;
-use crate::api::request::authorization::READ;
+use crate::api::request::authorization::MONITOR;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::diagnostics::worker_roster::Roster;
@@ -60,13 +60,14 @@ pub async fn get(
         ))
     });
     let snapshot = snapshot.await.map_err(to_status)?;
-    let seen = selected_queues::read(backend, snapshot, choice, &roster, &caller, now).await?;
+    let seen =
+        selected_queues::read(backend, snapshot, choice, &roster, (&caller, MONITOR), now).await?;
     let (incidents, counted_percent) = match request.with_incidents {
         true => incidents::list(backend, &roster, &caller, request.with_history).await?,
         false => (Vec::new(), 0),
     };
     let survey = caller
-        .has_role(READ, RoleScope::AllQueues)
+        .has_role(MONITOR, RoleScope::AllQueues)
         .then(|| node.archive_stats());
     let survey = survey.transpose().map_err(to_status)?;
     Ok(GetOverviewResponse {

@@ -7,7 +7,7 @@ use tonic::Status;
 
 use super::delay_message::{Blockers, Delay, DelayContext};
 use super::late_stages;
-use crate::access::{Caller, RoleScope};
+use crate::access::{Caller, Role, RoleScope};
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
@@ -28,25 +28,26 @@ const MAX_UNUSED_QUEUES: usize = 50;
 /// The selected queues, each with the reasons for its delay.
 pub type SelectedQueues = (Overview, Vec<Delay>);
 
-/// Selects queues and reads their summaries.
+/// Selects among the queues on which the caller has one of the roles, and reads their summaries.
 pub async fn read(
     backend: &Backend,
     snapshot: OverviewSnapshot,
     choice: QueueSelection,
     roster: &Roster,
-    caller: &Arc<Caller>,
+    (caller, roles): (&Arc<Caller>, &'static [Role]),
     now: Now,
 ) -> Result<SelectedQueues, Status> {
     let (node, now_ns, reader) = (&backend.node, now.wall_ns, caller.clone());
     let choose = move || {
         snapshot.select(&choice, |queue| {
-            reader.has_role(READ, RoleScope::Queue(queue))
+            reader.has_role(roles, RoleScope::Queue(queue))
         })
     };
     let chosen = OVERVIEW_THREAD.run(choose).await;
     let chosen = chosen
         .map_err(|error| NodeError::Unavailable(error.to_string()))
         .map_err(to_status)?;
+    let sees = |queue: &str| caller.has_role(roles, RoleScope::Queue(queue));
     let look = |view: &dyn View| {
         let overview = chosen.with_details(view, now_ns)?;
         let intended = IntendedWaits::new(view);
@@ -57,14 +58,15 @@ pub async fn read(
         });
         let holds = holds.collect::<Result<Vec<_>, _>>()?;
         let is_late = overview.queues.iter().any(|queue| queue.late.is_some());
-        let unused = is_late.then(|| unused_queues(view, roster, caller));
+        let unused = is_late.then(|| unused_queues(view, roster, &sees));
         Ok::<_, StoreError>((overview, holds, unused.unwrap_or_default()))
     };
     let (mut overview, limits, unused_queues) = node.read(look).await.map_err(to_status)?;
     let context = DelayContext {
         roster,
         unused_queues,
-        sees: &|queue| caller.has_role(READ, RoleScope::Queue(queue)),
+        sees: &sees,
+        may_read: &|queue| caller.has_role(READ, RoleScope::Queue(queue)),
         now_ns,
     };
     let delays = overview.queues.iter().zip(limits);
@@ -81,7 +83,11 @@ pub async fn read(
 }
 
 /// Some of the queues that have workers, but have had no task today. Their names may be misspelt.
-fn unused_queues<'a>(view: &dyn View, roster: &'a Roster, caller: &Caller) -> Vec<&'a str> {
+fn unused_queues<'a>(
+    view: &dyn View,
+    roster: &'a Roster,
+    sees: &dyn Fn(&str) -> bool,
+) -> Vec<&'a str> {
     let now_ns = view.header().now.wall_ns;
     let today = view
         .stats()
@@ -92,9 +98,7 @@ fn unused_queues<'a>(view: &dyn View, roster: &'a Roster, caller: &Caller) -> Ve
         .map(|(_, subject, _)| &*subject.queue)
         .collect();
     let unused = roster.queues.keys().map(String::as_str).filter(|queue| {
-        !used.contains(queue)
-            && view.counts().queue(queue).is_none()
-            && caller.has_role(READ, RoleScope::Queue(queue))
+        !used.contains(queue) && view.counts().queue(queue).is_none() && sees(queue)
     });
     unused.take(MAX_UNUSED_QUEUES).collect()
 }

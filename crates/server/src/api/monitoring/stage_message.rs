@@ -1,6 +1,7 @@
 //! The part of a delay's message that describes a pipeline's stages, each with its own workers and run time.
 
 use corndogs_clock::durations;
+use uuid::Uuid;
 
 use super::late_stages::LateStage;
 use super::worker_messages::{IDLE_PUSH, describe_load, describe_overdue, describe_slowdown};
@@ -11,12 +12,21 @@ use crate::read::stage_waits::Intent;
 /// The maximum number of a queue's stages that its message describes.
 const MAX_DESCRIBED: usize = 3;
 
+pub fn describe_task(uuid: Uuid, is_named: bool) -> String {
+    match is_named {
+        true => format!("task {uuid}"),
+        false => "a task".to_owned(),
+    }
+}
+
 /// Describes the stages of one queue.
 pub struct StageMessage<'a> {
     pub queue: &'a str,
     pub roster: &'a Roster,
     /// Whether a limit blocks the queue, so that idle workers explain nothing.
     pub is_limited: bool,
+    /// Whether the caller may learn the uuids of the queue's tasks.
+    pub names_tasks: bool,
     pub now_ns: i64,
 }
 
@@ -66,7 +76,8 @@ impl StageMessage<'_> {
             (_, Some(workers)) => self.describe_work(stage, workers),
         };
         facts.extend(stage.looping.map(|(uuid, returns)| {
-            format!("task {uuid} has returned to the stage {state} {returns} times, which may be an endless loop")
+            let task = describe_task(uuid, self.names_tasks);
+            format!("{task} has returned to the stage {state} {returns} times, which may be an endless loop")
         }));
         let waited = durations::approximate(self.now_ns - stage.since_ns);
         let verb = if stage.tasks == 1 {

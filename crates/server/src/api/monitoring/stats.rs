@@ -10,7 +10,7 @@ use super::annotations;
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::validate::{self, CheckResult, invalid};
-use crate::api::request::authorization::READ;
+use crate::api::request::authorization::MONITOR;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::proto::v1alpha1::*;
@@ -89,7 +89,12 @@ fn non_empty(name: &str) -> Option<&str> {
 
 /// Returns a predicate for whether the caller may read a queue. `None` stands for the total over all queues.
 fn visibility_filter(caller: &Caller) -> impl Fn(Option<&str>) -> bool {
-    |queue| caller.has_role(READ, queue.map_or(RoleScope::AllQueues, RoleScope::Queue))
+    |queue| {
+        caller.has_role(
+            MONITOR,
+            queue.map_or(RoleScope::AllQueues, RoleScope::Queue),
+        )
+    }
 }
 
 pub async fn get_queues(
@@ -124,7 +129,7 @@ pub async fn get_functions(
     validate_names(&[("queue", &request.queue), ("search", &request.search)])?;
     let is_selected = |subject: &Subject| {
         subject.worker.contains(&request.search)
-            && caller.has_role(READ, RoleScope::Queue(&subject.queue))
+            && caller.has_role(MONITOR, RoleScope::Queue(&subject.queue))
     };
     let query = |view: &dyn View| {
         let (window, now_ns) = asked.resolve(view);

@@ -14,7 +14,7 @@ use tonic::codegen::http::Response;
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::validate;
-use crate::api::request::authorization::ANY_ROLE;
+use crate::api::request::authorization::COUNT;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::blocking::SerialWorker;
@@ -159,7 +159,7 @@ fn visible_queues<'a>(
     caller: &'a Caller,
 ) -> impl Iterator<Item = (&'a Name, &'a QueueCounts)> {
     let all = queues.iter();
-    all.filter(|(queue, _)| caller.has_role(ANY_ROLE, RoleScope::Queue(queue)))
+    all.filter(|(queue, _)| caller.has_role(COUNT, RoleScope::Queue(queue)))
 }
 
 fn total_tasks(queues: &Queues, caller: &Caller) -> i64 {

@@ -7,9 +7,10 @@ use tonic::Status;
 
 use crate::access::{Caller, Role, RoleScope};
 use crate::api::convert::limit_fields::validate_limit_key;
+use crate::api::convert::redaction;
 use crate::api::convert::responses::{saturating_i64, units_to_proto};
 use crate::api::convert::validate::{self, CheckResult};
-use crate::api::request::authorization::{ANY_ROLE, READ};
+use crate::api::request::authorization::{INSPECT, MONITOR, READ};
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::node::{Node, NodeError};
@@ -54,23 +55,32 @@ pub async fn get(
         let claims = backend
             .node
             .read_local(|view| uncounted_claims(view, limit));
-        shown.uncounted.extend(claims.map_err(to_status)?);
-        if !request.key.is_empty() {
+        let claims = claims.map_err(to_status)?;
+        let uses = if request.key.is_empty() {
+            let choice = KeySelector {
+                most: MAX_KEYS_TOTAL.saturating_sub(shown.uses.len()).min(most),
+                find: &find,
+                exact: group_key::from_text(&request.find),
+            };
+            read_usage(&backend.node, limit, &choice, now).map_err(to_status)?
+        } else {
             let key = parse_key(limit, &request.key)?;
             let usage = backend
                 .node
                 .read_local(|view| read::key_usage(view, limit, &key, now));
-            shown.uses.push(usage_to_proto(usage.map_err(to_status)?));
-            continue;
-        }
-        let room = MAX_KEYS_TOTAL.saturating_sub(shown.uses.len()).min(most);
-        let choice = KeySelector {
-            most: room,
-            find: &find,
-            exact: group_key::from_text(&request.find),
+            vec![usage_to_proto(usage.map_err(to_status)?)]
         };
-        let uses = read_usage(&backend.node, limit, &choice, now).map_err(to_status)?;
-        shown.uses.extend(uses);
+        if has_role_on_limit(&caller, READ, limit) {
+            shown.uncounted.extend(claims);
+            shown.uses.extend(uses);
+        } else {
+            shown
+                .uncounted
+                .extend(claims.map(redaction::uncounted_claims));
+            shown
+                .uses
+                .extend(uses.into_iter().map(redaction::limit_use));
+        }
         tokio::task::yield_now().await;
     }
     Ok(shown)
@@ -117,12 +127,12 @@ pub fn validate_request(request: &api::GetLimitsRequest) -> CheckResult {
     validate::range("max_keys", 0..=MAX_KEYS_PER_LIMIT, request.max_keys.into())
 }
 
-/// The limits with that name, or all limits if it is empty. A limit is included only if the caller may read all of its
+/// The limits with that name, or all limits if it is empty. A limit is included only if the caller may monitor all of its
 /// queues.
 pub fn visible_limits(view: &dyn View, name: &str, caller: &Caller) -> Vec<Arc<Limit>> {
     let limits = view.controls().limits().iter();
     let limits = limits.filter(|limit| name.is_empty() || *limit.name == *name);
-    let limits = limits.filter(|limit| has_role_on_limit(caller, READ, limit));
+    let limits = limits.filter(|limit| has_role_on_limit(caller, MONITOR, limit));
     limits.cloned().collect()
 }
 
@@ -333,7 +343,7 @@ pub fn blocking_limits_to_proto(
 ) -> Result<Vec<api::LimitUse>, StoreError> {
     let shown = uses.into_iter().map(|taken| {
         let sees_all =
-            caller.is_some_and(|caller| has_role_on_limit(caller, ANY_ROLE, &taken.limit));
+            caller.is_some_and(|caller| has_role_on_limit(caller, INSPECT, &taken.limit));
         let mut sees_first = sees_all;
         if let Some((uuid, _)) = taken.first
             && !sees_all
@@ -341,7 +351,7 @@ pub fn blocking_limits_to_proto(
             let first = view.live(uuid)?;
             let may_see = |first: &Arc<Task>| {
                 caller
-                    .is_some_and(|caller| caller.has_role(ANY_ROLE, RoleScope::Queue(&first.queue)))
+                    .is_some_and(|caller| caller.has_role(INSPECT, RoleScope::Queue(&first.queue)))
             };
             sees_first = first.as_ref().is_some_and(may_see);
         }

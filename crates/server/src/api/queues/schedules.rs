@@ -7,13 +7,15 @@ use prost::Message;
 use tonic::Status;
 use uuid::Uuid;
 
-use crate::access::Caller;
+use crate::access::{Caller, RoleScope};
 use crate::api::convert::page_token::MAX_PAGE_BYTES;
+use crate::api::convert::redaction;
 use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::submit;
 use crate::api::convert::translator::Translator;
 use crate::api::convert::validate::{self, CheckResult, invalid};
 use crate::api::request::audit::NO_CHANGED_SETTINGS;
+use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::request::command_context::CommandContext;
 use crate::api::wire::status::{to_status, unexpected_outcome};
@@ -234,6 +236,15 @@ fn check_author(backend: &Backend, schedule: &mut Schedule) {
     schedule.is_author_denied = !backend.permits.may_tick(&schedule.author, queue);
 }
 
+/// Omits the content of tasks that the caller may only monitor.
+fn restrict(schedule: Schedule, caller: &Caller) -> Schedule {
+    let may_read = |queue: &str| caller.has_role(READ, RoleScope::Queue(queue));
+    match caller.has_role(READ, RoleScope::AllQueues) {
+        true => schedule,
+        false => redaction::schedule(schedule, may_read),
+    }
+}
+
 #[derive(Default)]
 struct Outcomes {
     totals: durable::ScheduleOutcomes,
@@ -318,7 +329,7 @@ pub async fn put(
 pub async fn get(
     backend: &Backend,
     request: GetScheduleRequest,
-    _: Arc<Caller>,
+    caller: Arc<Caller>,
 ) -> Result<GetScheduleResponse, Status> {
     validate_required_name("name", &request.name)?;
     validate::range("ticks", 0..=MAX_TICKS.into(), request.ticks.into())?;
@@ -344,14 +355,14 @@ pub async fn get(
         let next = next.await.map_err(to_status)?.unwrap_or_default();
         schedule.next_ticks.extend(next);
     }
-    let schedule = Some(schedule);
+    let schedule = Some(restrict(schedule, &caller));
     Ok(GetScheduleResponse { schedule })
 }
 
 pub async fn list(
     backend: &Backend,
     request: ListSchedulesRequest,
-    _: Arc<Caller>,
+    caller: Arc<Caller>,
 ) -> Result<ListSchedulesResponse, Status> {
     validate::name("after", &request.after)?;
     validate::range("limit", 0..=MAX_PAGE.into(), request.limit.into())?;
@@ -374,6 +385,7 @@ pub async fn list(
             lookups += outcomes.lookups;
             let mut schedule = schedule_to_proto(name, schedule::decode(value)?, outcomes);
             check_author(backend, &mut schedule);
+            let schedule = restrict(schedule, &caller);
             // The field's tag and length take up to five more bytes.
             bytes += schedule.encoded_len() + 5;
             if bytes > MAX_PAGE_BYTES && !page.is_empty() {

@@ -15,7 +15,7 @@ use crate::api::convert::statuses;
 use crate::api::convert::stored_bytes;
 use crate::api::convert::submit::translate_backoff;
 use crate::api::convert::validate::{self, CheckResult, invalid};
-use crate::api::request::authorization::READ;
+use crate::api::request::authorization::{INSPECT, MONITOR};
 use crate::api::request::backend::Backend;
 use crate::api::request::command_context::CommandContext;
 use crate::api::wire::status::{after_change, to_status, unexpected_outcome};
@@ -58,10 +58,14 @@ pub async fn set(
 
 pub async fn get(
     backend: &Backend,
-    request: api::GetQueueRequest,
-    _: Arc<Caller>,
+    mut request: api::GetQueueRequest,
+    caller: Arc<Caller>,
 ) -> Result<api::GetQueueResponse, Status> {
     validate_get(&request)?;
+    // The names of groups are metadata values.
+    if !caller.has_role(INSPECT, RoleScope::Queue(&request.queue)) {
+        request.max_groups = 0;
+    }
     let now = backend.node.clock().now();
     let look = |view: &dyn View| {
         let seconds = |ns: i64| saturating_i64(ns.unsigned_abs().div_ceil(1_000_000_000));
@@ -393,7 +397,7 @@ pub fn list_page(
     limit: usize,
     caller: &Caller,
 ) -> api::ListQueueSettingsResponse {
-    let may_read = |queue: &&str| caller.has_role(READ, RoleScope::Queue(queue));
+    let may_read = |queue: &&str| caller.has_role(MONITOR, RoleScope::Queue(queue));
     let stored = view.controls().iter_after(after).map(|(queue, _)| &**queue);
     let mut names: BTreeSet<&str> = stored
         .filter(may_read)

@@ -19,9 +19,19 @@ use crate::queue::base::lookup;
 use crate::queue::handlers::holds;
 use crate::store::{StoreError, View};
 
-/// Any role on a queue allows reading its counts, its settings and its tasks by uuid.
-pub const ANY_ROLE: &[Role] = &Role::ALL;
-/// Required to read lists and statistics.
+/// Every role on a queue allows reading its counts and its settings. Never use it for the content of tasks.
+pub const COUNT: &[Role] = &Role::ALL;
+/// Required to read statistics, workers and incidents. Never use it for the content of tasks.
+pub const MONITOR: &[Role] = &[Role::Read, Role::Monitor];
+/// Required to read a task by its uuid, and records: every role except `monitor`.
+pub const INSPECT: &[Role] = &[
+    Role::Submit,
+    Role::Work,
+    Role::Read,
+    Role::Operate,
+    Role::Admin,
+];
+/// Required to list and search tasks, and to read their errors and logs.
 pub const READ: &[Role] = &[Role::Read];
 /// Required to submit tasks.
 pub const SUBMIT: &[Role] = &[Role::Submit];
@@ -78,7 +88,7 @@ impl WaitingCaller {
     /// Whether the caller may read a queue's tasks by uuid.
     pub fn can_see(&self, queue: &str) -> bool {
         let caller = self.caller();
-        caller.is_ok_and(|caller| caller.has_role(ANY_ROLE, RoleScope::Queue(queue)))
+        caller.is_ok_and(|caller| caller.has_role(INSPECT, RoleScope::Queue(queue)))
     }
 
     /// Whether a unique key, which can be guessed, may lead the caller to the uuids of a queue's finished tasks.

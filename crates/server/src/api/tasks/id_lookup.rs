@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::validate;
-use crate::api::request::authorization::{ANY_ROLE, READ};
+use crate::api::request::authorization::{INSPECT, READ};
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::proto::v1alpha1::{FindTasksRequest, FindTasksResponse, FoundTask};
@@ -31,7 +31,7 @@ pub async fn find(
         .try_for_each(|id| validate::name("ids", id))?;
     // Ids can be guessed, so they reveal no more than unique keys do.
     let is_visible = |row: &&TaskRow| {
-        let roles = if row.is_archived() { READ } else { ANY_ROLE };
+        let roles = if row.is_archived() { READ } else { INSPECT };
         caller.has_role(roles, RoleScope::Queue(&row.queue))
     };
     backend.node.read(|_| Ok(())).await.map_err(to_status)?;
@@ -52,7 +52,7 @@ pub async fn find(
             let first = row.extras.first_queue.as_ref();
             !row.is_archived()
                 && !is_visible(row)
-                && first.is_some_and(|queue| caller.has_role(ANY_ROLE, RoleScope::Queue(queue)))
+                && first.is_some_and(|queue| caller.has_role(INSPECT, RoleScope::Queue(queue)))
         });
         tasks.extend(moved.map(|row| FoundTask {
             id: id.clone(),

@@ -10,7 +10,7 @@ use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses;
 use crate::api::convert::retry_summary;
 use crate::api::convert::validate;
-use crate::api::request::authorization::{ANY_ROLE, WaitingCaller};
+use crate::api::request::authorization::{INSPECT, WaitingCaller};
 use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::LongPoll;
 use crate::api::wire::status::to_status;
@@ -159,7 +159,7 @@ async fn find_visible(
         .node
         .read(|view| lookup::find_by_uuid(view, uuid))
         .await;
-    let may_see = |row: &TaskRow| caller.has_role(ANY_ROLE, RoleScope::Queue(&row.queue));
+    let may_see = |row: &TaskRow| caller.has_role(INSPECT, RoleScope::Queue(&row.queue));
     Ok(row.map_err(to_status)?.filter(may_see))
 }
 

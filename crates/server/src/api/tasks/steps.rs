@@ -11,7 +11,7 @@ use crate::api::convert::postponed_cancel;
 use crate::api::convert::steps::{step_to_proto, wait_to_proto};
 use crate::api::convert::{responses, validate};
 use crate::api::request::audit::summarize_request;
-use crate::api::request::authorization::ANY_ROLE;
+use crate::api::request::authorization::INSPECT;
 use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::LongPoll;
 use crate::api::request::command_context::CommandContext;
@@ -151,7 +151,7 @@ pub async fn get(
     let (first, page_size) = parse_page(&request)?;
     validate::name("from_step", &request.from_step)?;
     let read = |view: &dyn View| match lookup::find_by_uuid(view, uuid)? {
-        Some(row) if caller.has_role(ANY_ROLE, RoleScope::Queue(&row.queue)) => {
+        Some(row) if caller.has_role(INSPECT, RoleScope::Queue(&row.queue)) => {
             read_steps(view, backend.node.clock().now(), &row, &request.from_step)
         }
         _ => Ok(Default::default()),

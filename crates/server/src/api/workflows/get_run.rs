@@ -10,7 +10,7 @@ use super::list_runs;
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::validate::{self, CheckResult};
-use crate::api::request::authorization::{ANY_ROLE, WaitingCaller};
+use crate::api::request::authorization::{INSPECT, WaitingCaller};
 use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::LongPoll;
 use crate::api::wire::status::to_status;
@@ -70,11 +70,11 @@ pub async fn get(
     }
     .map_err(to_status)?;
     let caller = asker.caller()?;
-    let sees_all = caller.has_role(ANY_ROLE, RoleScope::AllQueues);
+    let sees_all = caller.has_role(INSPECT, RoleScope::AllQueues);
     let Some(seen) = read_visible_run(node, run, &caller, sees_all).await? else {
         return Ok(api::GetRunResponse::default());
     };
-    let may_see = |queue: &str| sees_all || caller.has_role(ANY_ROLE, RoleScope::Queue(queue));
+    let may_see = |queue: &str| sees_all || caller.has_role(INSPECT, RoleScope::Queue(queue));
     let way = node.read_local(|view| joins::critical_path(view, &seen.sum.last_uuid, &may_see));
     let waits_for = oldest_pending_tasks(node, run, &seen.lines, sees_all).await?;
     let (stuck, stuck_on) = match seen.sum.is_canceled {
@@ -127,7 +127,7 @@ fn is_unfinished(view: &dyn View, run: &str, asker: &WaitingCaller) -> bool {
     let counts = view.counts().runs().get(run);
     let mut lines = counts.into_iter().flat_map(RunCounts::lanes);
     let goes_on = |(queue, state, line)| {
-        unfinished_in(state, line) > 0 && caller.has_role(ANY_ROLE, RoleScope::Queue(queue))
+        unfinished_in(state, line) > 0 && caller.has_role(INSPECT, RoleScope::Queue(queue))
     };
     lines.any(goes_on)
 }
@@ -159,7 +159,7 @@ async fn read_visible_run(
     caller: &Caller,
     sees_all: bool,
 ) -> Result<Option<VisibleRun>, Status> {
-    let may_see = |queue: &str| sees_all || caller.has_role(ANY_ROLE, RoleScope::Queue(queue));
+    let may_see = |queue: &str| sees_all || caller.has_role(INSPECT, RoleScope::Queue(queue));
     let look = |view: &dyn View| {
         let lines = visible_lanes(view, run, &may_see)?;
         Ok((runs::get(view, run)?, lines, view.header().version))

@@ -9,7 +9,7 @@ use crate::access::{Caller, RoleScope};
 use crate::api::convert::page_token::{self, MAX_PAGE_BYTES};
 use crate::api::convert::responses;
 use crate::api::convert::validate;
-use crate::api::request::authorization::ANY_ROLE;
+use crate::api::request::authorization::INSPECT;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::proto::v1alpha1 as api;
@@ -48,7 +48,7 @@ pub async fn get(
     let found = backend.node.read(|view| {
         let join = lookup::find_by_uuid(view, uuid)?;
         let Some(TaskRow::Live(join)) =
-            join.filter(|join| caller.has_role(ANY_ROLE, RoleScope::Queue(&join.queue)))
+            join.filter(|join| caller.has_role(INSPECT, RoleScope::Queue(&join.queue)))
         else {
             return Ok(None);
         };

@@ -4,6 +4,7 @@ import { PageContext, SLOW_POLL_MS, call, live, pause, usePolled } from "./core/
 import { ErrorBanner, link } from "./core/components.js";
 import { clock, isUtc, sentence, showUtc, zone } from "./core/format.js";
 import { escapeControls, html } from "./core/html.js";
+import { ClosedPage, mayOpen, setGrants } from "./core/monitor-role.js";
 import { navigate } from "./core/navigation.js";
 import { Search } from "./core/search.js";
 import { loadSettings, settings } from "./core/settings.js";
@@ -58,9 +59,10 @@ const TABS = [
 ].map(Object.entries);
 
 function Navigation({ page, parent = page }) {
-  const tab = TABS.find(pages => pages.some(([one]) => one === parent)) ?? TABS[0];
+  const tabs = TABS.map(pages => pages.filter(([one]) => mayOpen(one))).filter(pages => pages.length);
+  const tab = tabs.find(pages => pages.some(([one]) => one === parent)) ?? tabs[0];
   const current = one => (one === page ? "page" : one === parent ? "true" : null);
-  return html`<nav aria-label="Sections">${TABS.map(pages => [pages[0][0], pages === tab]).map(([first, isOpen]) => html`
+  return html`<nav aria-label="Sections">${tabs.map(pages => [pages[0][0], pages === tab]).map(([first, isOpen]) => html`
       <a href=${link(first)} aria-current=${isOpen ? current(first) ?? "true" : null}>${PAGES[first][0]}</a>`)}</nav>
     ${tab.length > 1 && html`<nav class="pages" aria-label="Pages">${tab.map(([one, title]) => html`<a key=${one} href=${link(one)} aria-current=${current(one)}>${title}</a>`)}</nav>`}`;
 }
@@ -126,7 +128,9 @@ function App() {
     onTokenShared(me.again);
   }, []);
   useEffect(() => setAccepted(Boolean(me.data) && !isUnauthenticated), [me.data, isUnauthenticated]);
-  const [title, Page, parent] = PAGES[at.page] ?? PAGES[""];
+  setGrants(me.data?.grants);
+  const [title, OpenPage, parent] = PAGES[at.page] ?? PAGES[""];
+  const Page = mayOpen(at.page, at.query.queue) ? OpenPage : ClosedPage;
   const name = at.name || title || "Corndogs";
   const roles = new Set((me.data?.grants ?? []).flatMap(grant => grant.roles));
   // The server enforces permissions; this only disables buttons that would fail.

@@ -44,6 +44,7 @@ files! {
     SCRIPT "core/components.js";
     SCRIPT "core/format.js";
     SCRIPT "core/html.js";
+    SCRIPT "core/monitor-role.js";
     SCRIPT "core/navigation.js";
     SCRIPT "core/search.js";
     SCRIPT "core/settings.js";

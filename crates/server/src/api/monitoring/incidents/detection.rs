@@ -11,11 +11,10 @@ use super::{
     backlogs, data_loss, dead_tasks, episode_causes, expiries, failing_tasks, lockouts, records,
     schedules, stalls, visibility, workers,
 };
-use crate::access::{Caller, RoleScope};
+use crate::access::{Caller, Role, RoleScope};
 use crate::api::convert::formatting;
 use crate::api::monitoring::worker_messages::describe_slowdown;
 use crate::api::monitoring::{archive_status, selected_queues};
-use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::diagnostics::incident_log::{DAY_NS, Entry, IncidentLog, NOTIFICATION_QUEUE, notices};
@@ -36,15 +35,15 @@ const MAX_EXAMINED_QUEUES: usize = 200;
 const MIN_SLOW_US: u64 = 250_000;
 const MIN_WEBHOOK_FAILURES: i64 = 3;
 
-/// Returns the incidents that the caller may read, as of now, and the percentage of live tasks scanned so far. Only the
-/// leader observes `unreachable` nodes.
+/// Returns the current incidents of the queues on which the caller has one of the roles, and the percentage of live tasks
+/// scanned so far. They include the content of tasks. Only the leader observes `unreachable` nodes.
 ///
 /// # Errors
 /// If the node cannot serve the read.
 pub async fn current_log(
     backend: &Backend,
     roster: &Roster,
-    caller: &Arc<Caller>,
+    (caller, roles): (&Arc<Caller>, &'static [Role]),
     now: Now,
     unreachable: Option<Vec<Entry>>,
 ) -> Result<(IncidentLog, u64), Status> {
@@ -52,11 +51,12 @@ pub async fn current_log(
         .node
         .read(|view| IncidentLog::read(view, now.wall_ns));
     let mut log = log.await.map_err(to_status)?;
-    visibility::restrict(&mut log.entries, caller, now.wall_ns);
+    visibility::restrict(&mut log.entries, caller, roles, now.wall_ns);
     let detector = Detector {
         backend,
         roster,
         caller,
+        roles,
         now,
         stored: &log.entries,
     };
@@ -85,6 +85,7 @@ struct Detector<'a> {
     backend: &'a Backend,
     roster: &'a Roster,
     caller: &'a Arc<Caller>,
+    roles: &'static [Role],
     now: Now,
     stored: &'a [Entry],
 }
@@ -94,7 +95,7 @@ impl Detector<'_> {
     fn sees(&self, queue: &str) -> bool {
         queue != NOTIFICATION_QUEUE
             && !is_reply_queue(queue)
-            && self.caller.has_role(READ, RoleScope::Queue(queue))
+            && self.caller.has_role(self.roles, RoleScope::Queue(queue))
     }
 
     /// Yields first, so that calls wait for one detector at most.
@@ -120,7 +121,7 @@ impl Detector<'_> {
             .await?;
         found.extend(expired);
         let (mut skipped, mut others) = (Vec::new(), Vec::new());
-        if self.caller.has_role(READ, RoleScope::AllQueues) {
+        if self.caller.has_role(self.roles, RoleScope::AllQueues) {
             skipped = self
                 .read(|view| schedules::skipping(view, now_ns - DAY_NS))
                 .await?;
@@ -275,7 +276,7 @@ impl Detector<'_> {
             snapshot.only_backlogs(open),
             choice,
             self.roster,
-            self.caller,
+            (self.caller, self.roles),
             self.now,
         )
         .await?;

@@ -12,6 +12,7 @@ mod failures;
 mod lockouts;
 pub mod notifications;
 mod records;
+mod redaction;
 mod schedules;
 mod stage_backlogs;
 mod stalls;
@@ -23,11 +24,13 @@ use std::sync::Arc;
 
 use tonic::Status;
 
-use crate::access::Caller;
+use crate::access::{Caller, Role, RoleScope};
+use crate::api::request::authorization::{MONITOR, READ};
 use crate::api::request::backend::Backend;
 use crate::diagnostics::incident_log::{DAY_NS, Entry};
 use crate::diagnostics::worker_roster::Roster;
 use crate::node::health::Health;
+use crate::now::Now;
 use crate::proto::v1alpha1::Incident;
 
 /// The maximum number of incidents in a response, without and with the history.
@@ -46,12 +49,16 @@ pub async fn list(
     with_history: bool,
 ) -> Result<(Vec<Incident>, i32), Status> {
     let now = backend.node.clock().now();
-    let (log, percent) = detection::current_log(backend, roster, caller, now, None).await?;
-    let entries = log
-        .entries
-        .into_iter()
-        .filter(|one| with_history || is_recent(one, now.wall_ns));
-    let mut incidents: Vec<_> = entries.map(|one| one.incident).collect();
+    let (mut incidents, mut percent) = (Vec::new(), 0);
+    // An incident can quote the tasks of several queues, so content comes only from a detection among the readable ones.
+    if caller.has_role(READ, RoleScope::AnyQueue) {
+        (incidents, percent) = detect(backend, roster, (caller, READ), with_history, now).await?;
+    }
+    if may_monitor_more(caller) {
+        let monitored = detect(backend, roster, (caller, MONITOR), with_history, now).await?;
+        redaction::merge(&mut incidents, monitored.0, now.wall_ns);
+        percent = monitored.1;
+    }
     replace_disk_incident(backend, &mut incidents);
     incidents.sort_by(|a, b| (rank(a), &a.text).cmp(&(rank(b), &b.text)));
     incidents.truncate(if with_history {
@@ -60,6 +67,28 @@ pub async fn list(
         MAX_RECENT
     });
     Ok((incidents, i32::try_from(percent).unwrap_or(100)))
+}
+
+async fn detect(
+    backend: &Backend,
+    roster: &Roster,
+    viewer: (&Arc<Caller>, &'static [Role]),
+    with_history: bool,
+    now: Now,
+) -> Result<(Vec<Incident>, u64), Status> {
+    let (log, percent) = detection::current_log(backend, roster, viewer, now, None).await?;
+    let entries = log
+        .entries
+        .into_iter()
+        .filter(|one| with_history || is_recent(one, now.wall_ns));
+    Ok((entries.map(|one| one.incident).collect(), percent))
+}
+
+/// Whether the caller may monitor queues that it may not read.
+fn may_monitor_more(caller: &Caller) -> bool {
+    let mut grants = caller.grants();
+    !caller.has_role(READ, RoleScope::AllQueues)
+        && grants.any(|(roles, _)| roles.contains(&Role::Monitor))
 }
 
 /// Released programs take an incident of another kind for an ongoing one.

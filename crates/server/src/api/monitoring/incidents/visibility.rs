@@ -1,18 +1,17 @@
-//! Restricts stored incidents, which the leader describes with all permissions, to what a caller may read.
+//! Restricts stored incidents, which the leader describes with all permissions, to the queues on which a caller has a role.
 
 use super::failures::{self, MAX_QUEUES};
 use super::{failure_message, stalls};
-use crate::access::{Caller, RoleScope};
+use crate::access::{Caller, Role, RoleScope};
 use crate::api::convert::formatting::{escape_bidi, format_count};
-use crate::api::request::authorization::READ;
 use crate::diagnostics::incident_log::Entry;
 use crate::proto::v1alpha1::Incident;
 
-pub fn restrict(entries: &mut Vec<Entry>, caller: &Caller, now_ns: i64) {
-    if caller.has_role(READ, RoleScope::AllQueues) {
+pub fn restrict(entries: &mut Vec<Entry>, caller: &Caller, roles: &[Role], now_ns: i64) {
+    if caller.has_role(roles, RoleScope::AllQueues) {
         return;
     }
-    let sees = |queue: &String| caller.has_role(READ, RoleScope::Queue(queue));
+    let sees = |queue: &String| caller.has_role(roles, RoleScope::Queue(queue));
     entries.retain_mut(|one| {
         let sees_all = one.queues.len() < MAX_QUEUES && one.queues.iter().all(sees);
         match &*one.kind {

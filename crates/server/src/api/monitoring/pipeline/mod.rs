@@ -15,7 +15,7 @@ use super::stats::{RequestedWindow, age_ms, histogram_to_proto};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::validate::{self, invalid};
-use crate::api::request::authorization::READ;
+use crate::api::request::authorization::MONITOR;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::diagnostics::worker_roster::Roster;
@@ -127,7 +127,7 @@ impl Query<'_> {
     }
 
     fn may_read(&self, queue: &str) -> bool {
-        !queue.is_empty() && self.caller.has_role(READ, RoleScope::Queue(queue))
+        !queue.is_empty() && self.caller.has_role(MONITOR, RoleScope::Queue(queue))
     }
 
     fn add_current_status(&self, stage: &mut Stage) -> Result<(), StoreError> {

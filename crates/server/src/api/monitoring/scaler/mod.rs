@@ -17,7 +17,7 @@ use crate::access::caller_limits::UsagePermit;
 use crate::access::{AccessDenied, RoleScope};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::validate::{CheckResult, invalid};
-use crate::api::request::authorization::{ANY_ROLE, AccessControlled, RoleCheck};
+use crate::api::request::authorization::{AccessControlled, COUNT, RoleCheck};
 use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::CallRunner;
 use crate::api::request::origin::CallOrigin;
@@ -34,8 +34,8 @@ const ROSTER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl AccessControlled for ScaledObjectRef {
     fn check(&self, needs: &mut RoleCheck) -> Result<(), AccessDenied> {
-        needs.require(ANY_ROLE, RoleScope::AnyQueue)?;
-        trigger::queues(self).try_for_each(|queue| needs.require(ANY_ROLE, RoleScope::Queue(queue)))
+        needs.require(COUNT, RoleScope::AnyQueue)?;
+        trigger::queues(self).try_for_each(|queue| needs.require(COUNT, RoleScope::Queue(queue)))
     }
 }
 

@@ -13,7 +13,7 @@ const [MAX_TASKS, MAX_QUEUES] = [4, 12];
 /** Durations use the server's clock (`readAt`), so that clock skew does not affect them. */
 function RunningTask({ task, readAt }) {
   const length = duration(Math.max(1, ms(readAt) - ms(task.claimTime)));
-  return html`<li><a href=${link("task", task.uuid)}>${task.function || `${task.queue} …${task.uuid.slice(-4)}`}</a>${" "}
+  return html`<li><a href=${task.uuid && link("task", task.uuid)}>${task.function || (task.uuid ? `${task.queue} …${task.uuid.slice(-4)}` : task.queue)}</a>${" "}
     <span class=${task.isOverdue ? "hot" : ""}>for ${length}</span>${number(task.usualUs) > 0 && html`<span class="soft">; usually ${micros(task.usualUs)}</span>`}</li>`;
 }
 

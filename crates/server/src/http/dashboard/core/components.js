@@ -2,9 +2,11 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "../vendor/preact-htm.js";
 import { count } from "./format.js";
 import { html } from "./html.js";
+import { mayOpen } from "./monitor-role.js";
 
-/** The URL of a dashboard page. Names may contain any character. */
+/** The URL of a dashboard page. Names may contain any character. Without a URL, a link to a page that the user may not open is plain text. */
 export const link = (page, name = "", query = {}) => {
+  if (!mayOpen(page, query.queue)) return undefined;
   const given = Object.entries(query).filter(([, value]) => value !== "" && value != null);
   const text = new URLSearchParams(given).toString();
   return `#/${page}${name && `/${encodeURIComponent(name)}`}${text && `?${text}`}`;
@@ -16,7 +18,7 @@ export function splitByNames(text, names) {
   return known.length ? text.split(new RegExp(`(?<![\\p{L}\\p{N}_/@-][.:]?)(${known.join("|")})(?![.:]?[\\p{L}\\p{N}_/@-])`, "u")) : [text];
 }
 
-export const TaskLink = ({ uuid }) => html`<a href=${link("task", uuid)}><code>${uuid.slice(0, 8)}…${uuid.slice(-4)}</code></a>`;
+export const TaskLink = ({ uuid }) => !uuid ? "–" : html`<a href=${link("task", uuid)}><code>${uuid.slice(0, 8)}…${uuid.slice(-4)}</code></a>`;
 
 /** Links to the first `most` of these queues. */
 export const QueueLinks = ({ queues, most = Infinity }) => html`${queues.slice(0, most).map((queue, at) => html`${at > 0 && ", "}<a href=${link("queue", queue)}>${queue}</a>`)}${queues.length > most && ` and ${count(queues.length - most)} more`}`;

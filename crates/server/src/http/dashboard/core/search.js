@@ -4,6 +4,7 @@ import { call } from "./api.js";
 import { link } from "./components.js";
 import { sentence } from "./format.js";
 import { html } from "./html.js";
+import { mayOpen, seesTasks } from "./monitor-role.js";
 import { listOf, metadataQuery } from "../tasks/filter.js";
 
 const UUID = /^[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}$/i;
@@ -68,27 +69,34 @@ export async function findByIdOrKey(text) {
 
 /** Everything whose name contains the text, and tasks with this short id. */
 async function findByName(text, others) {
-  const found = call("ListRuns", { search: text, pageSize: 10 }).catch(() => ({}));
+  const found = seesTasks() ? call("ListRuns", { search: text, pageSize: 10 }).catch(() => ({})) : {};
   const functions = call("GetFunctions", { search: text, maxFunctions: 10 }).then(({ functions = [] }) => [...new Set(functions.map(one => one.function))], () => []);
   const { queues = [] } = await call("GetOverview", { search: text, maxQueues: 10 });
   const runs = ((await found).runs ?? []).map(({ run }) => [run, "run", link("run", run)]);
   const likely = (await others).filter(([name]) => name.includes(text)).slice(0, 10);
   const [, uuidPrefix, uuidSuffix] = text.match(SHORT_ID) ?? [];
-  const { tasks = [] } = uuidPrefix ? await listTasks({ uuidPrefix, uuidSuffix }, 10) : {};
+  const { tasks = [] } = uuidPrefix && seesTasks() ? await listTasks({ uuidPrefix, uuidSuffix }, 10) : {};
   const begun = tasks.map(({ task }) => [task.uuid, `task in ${task.queue}`, link("task", task.uuid)]);
   return [...begun, ...queues.map(({ queue }) => [queue, "queue", link("queue", queue)]), ...runs, ...likely, ...(await functions).map(name => [name, "function", link("functions", name)])];
 }
 
 const choices = (title, options) => html`${title}${options.map(([text, page, kind]) => html`<br /><a href=${page}>${text}</a>${kind && ` (${kind})`}`)}`;
 
+/** For a user who may not search tasks. */
+function resolveName(found) {
+  if (found.length > 1) return { message: choices("Several names match:", found.map(([name, kind, page]) => [name, page, kind])) };
+  return found.length ? { page: found[0][2] } : { message: "No name matches. Searching tasks requires the role read." };
+}
+
 /** Returns the only page that matches, or a message. */
 async function resolve(text, others) {
-  const isUuid = UUID.test(text);
+  const isUuid = UUID.test(text) && mayOpen("task");
   if (isUuid && await call("GetTaskStateByID", { uuid: text }).then(({ task }) => task, () => true)) return { page: link("task", text) };
   // A user who may not list queues can still open one by name.
   const found = isUuid ? [] : await findByName(text, others).catch(() => [[text, "queue", link("queue", text)]]);
-  const exact = found.find(([name]) => name === text)?.[2] || await findByFrameworkId(text);
+  const exact = found.find(([name]) => name === text)?.[2] || (mayOpen("task") && await findByFrameworkId(text));
   if (exact) return { page: exact };
+  if (!seesTasks()) return resolveName(found);
   const { matches, isKey, notes } = await findByContent(text);
   const options = [...matches, ...(isKey ? [] : found.map(([name, kind, page]) => [name, page, kind]))];
   if (!found.length && !isKey && (await call("GetRun", { run: text }).catch(() => ({}))).isKnown) options.push([text, link("run", text), "run"]);

@@ -17,7 +17,7 @@ const PERIODS = [1, 60, 3600, 86400];
 
 /** A key's utilization, from 0 to 1. */
 const utilization = use => (number(use.amount) ? usage(use) / number(use.amount) : 0);
-const isBlocked = use => Boolean(use.firstUuid || number(use.pausedUntil));
+const isBlocked = use => Boolean(use.firstUuid || use.firstNeeds || number(use.pausedUntil));
 /** Keys with blocked tasks come first, then those with the highest utilization. */
 const byUrgency = (a, b) => (number(b.waiting) > 0 && isBlocked(b)) - (number(a.waiting) > 0 && isBlocked(a)) || utilization(b) - utilization(a);
 
@@ -39,7 +39,7 @@ const pauseOfAll = ({ uses }) => uses.find(use => !use.key && number(use.pausedU
 function Warnings({ one: { limit, uses, uncounted: { missingKey, missingCost, lastUuid } = {} } }) {
   const skipped = (claims, why) => number(claims) > 0 && html`<p class="warning">Not counted: ${counted(claims, "claim")} without ${why}.${lastUuid && html` <a href=${link("task", lastUuid)}>Latest task</a>`}</p>`;
   return html`${skipped(missingKey, `the metadata key ${limit.by?.join(" or ")}`)}${skipped(missingCost, `a declared cost in ${limit.unit}`)}
-    ${uses.filter(use => use.oversizedUuid).slice(0, LIST_KEYS).map(use => html`<p class="warning">Task <${TaskLink} uuid=${use.oversizedUuid} /> can never be claimed: it costs ${count(use.oversizedNeeds)}, and the limit${use.key && ` for ${use.key}`} is ${count(use.amount)}.</p>`)}`;
+    ${uses.filter(use => use.oversizedNeeds).slice(0, LIST_KEYS).map(use => html`<p class="warning">${use.oversizedUuid ? html`Task <${TaskLink} uuid=${use.oversizedUuid} />` : "A task"} can never be claimed: it costs ${count(use.oversizedNeeds)}, and the limit${use.key && ` for ${use.key}`} is ${count(use.amount)}.</p>`)}`;
 }
 
 const describeAmounts = amounts => Object.entries(amounts).slice(0, MAX_KEYS).map(([key, amount]) => `${key}: ${number(amount) ? count(amount) : "unlimited"}`).join(", ");
@@ -87,7 +87,7 @@ function Key({ limit, use, isAllPaused, may, again }) {
   const resume = () => call("PauseLimit", { name: limit.name, key: use.key });
   return html`<tr><td><a href=${tasksOf(limit, use.key)}>${use.key}</a>${isPaused && html`<span class="chip hot">paused</span>`}</td><td><${Usage} use=${use} /></td>
     <td class="n">${number(use.reserved) ? html`<a class="soft" href=${tasksOf(limit, use.key, "running")}>${count(use.reserved)}</a>` : "–"}</td><td class="n">${countOrDash(use.spent)}</td><td class=${`n ${isBlocked(use) && number(use.waiting) ? "hot" : ""}`}>${countOrDash(use.waiting)}</td>
-    <td class="text">${nextRefill(use)}${isPaused && use.pauseReason && `: ${use.pauseReason}`}</td><td>${use.firstUuid && html`<a class="soft" href=${link("task", use.firstUuid)}>needs ${count(use.firstNeeds)}</a>`}</td>
+    <td class="text">${nextRefill(use)}${isPaused && use.pauseReason && `: ${use.pauseReason}`}</td><td>${(use.firstUuid || use.firstNeeds) && html`<a class="soft" href=${use.firstUuid && link("task", use.firstUuid)}>needs ${count(use.firstNeeds)}</a>`}</td>
     <td>${isPaused ? html`<${ActionButton} run=${resume} ask=${confirmResume(`${limit.name} for ${use.key}`, () => waiting(limit.name, use.key))} dismiss="Keep paused" done=${again} disabled=${!may("operate")}>Resume</${ActionButton}>` : html`<${ActionButton} run=${pause} ask=${async () => `Pause the limit ${limit.name} for ${use.key}? Workers cannot claim its tasks for 1 hour.`} confirm="Pause for 1 hour" done=${again} disabled=${!may("operate")}>Pause</${ActionButton}>`}</td></tr>`;
 }
 
@@ -110,7 +110,7 @@ function LimitPage({ name, query, may }) {
   const [pause, isReadOnly] = [pauseOfAll(one), !may("operate")];
   const find = event => { event.preventDefault(); location.hash = link("limits", name, { key: event.target.key.value.trim() }); };
   return html`<h2>${name}${pause && html`<span class="chip hot">paused</span>`}</h2><${ErrorBanner} error=${found.error} />
-    ${pause && html`<p class="bar">Paused${pausedUntil(pause)}. <a href=${link("audit", "", { find: `pause limit ${name}` })}>View in audit log</a></p>`}
+    ${pause && html`<p class="bar">Paused${pausedUntil(pause)}. <a class="optional" href=${link("audit", "", { find: `pause limit ${name}` })}>View in audit log</a></p>`}
     <p>Limit: ${describeLimit(limit)}. Applies to ${inQueues(limit)}.${one.isPreparing && " The limit is not enforced yet: existing tasks are still being indexed."}</p><${Warnings} one=${one} />
     <div class="row"><${Pause} isPaused=${Boolean(pause)} set=${(pauseFor, reason) => call("PauseLimit", { name, pauseFor, reason })} ask=${confirmResume(name, () => waiting(name))} done=${found.again} disabled=${isReadOnly} /></div>
     <div class="row"><${Amount} limit=${limit} label="Amount (0 for unlimited)" hint=${limit.amount} field=${amount => ({ amount })} done=${found.again} disabled=${isReadOnly} />

@@ -40,7 +40,7 @@ export function nextRefill(use) {
   if (use.pausedUntil === NEVER) return "paused indefinitely";
   if (number(use.pausedUntil)) return `paused until ${futureTime(use.pausedUntil)}`;
   if (number(use.nextBack)) return futureTime(use.nextBack);
-  return use.firstUuid ? "when a task finishes" : "";
+  return use.firstUuid || use.firstNeeds ? "when a task finishes" : "";
 }
 
 /** Resuming at least this many waiting tasks requires confirmation. */

@@ -28,7 +28,7 @@ function subjectPage({ kind, subject, text, queues = [] }) {
     paused: ["limit", link("limits", subject)], skipped: ["schedule", link("schedules", subject)], stuck: [stuck, link(stuck, subject)],
   };
   // A trailing asterisk stands for several workers with a common prefix, which have no page.
-  return subject && !(kind === "failing" && subject.endsWith("*")) ? pages[kind] : undefined;
+  return subject && pages[kind]?.[1] && !(kind === "failing" && subject.endsWith("*")) ? pages[kind] : undefined;
 }
 
 const nameOf = ({ kind, subject, queues = [] }) => (kind !== "failing" && subject) || queues.slice(0, MAX_NAMED).join(", ");
@@ -36,7 +36,7 @@ const nameOf = ({ kind, subject, queues = [] }) => (kind !== "failing" && subjec
 /** The suggested first action for an incident. */
 function SuggestedAction({ incident, may, again }) {
   const { kind, queues = [], tasks } = incident;
-  const show = (what, to) => html`<a href=${to} aria-label=${`Show ${what} for ${nameOf(incident)}`}>Show ${what}</a>`;
+  const show = (what, to) => to && html`<a href=${to} aria-label=${`Show ${what} for ${nameOf(incident)}`}>Show ${what}</a>`;
   if (["failing", "dead"].includes(kind)) return show("errors", link("dead", "", { queue: queues.length === 1 ? queues[0] : "" }));
   // Tasks that run beside a poison task lose their leases too, so the user must compare them.
   if (kind === "poison") return show("suspects", link("tasks", "", { queue: queues[0], error: "lease expired", order: "oldest first" }));
@@ -86,7 +86,7 @@ function Line({ incident, ends, may, again }) {
     <div><p><${Sentence} text=${text} places=${places} />${then.length > 0 && html`<span class="then">; ${then.join(", ")}</span>`}</p>
       ${quoted && html`<${LastError} ...${causes[0]} />`}
       ${causes.length > 0 && !quoted && html`<${Causes} queue=${onlyQueue} ...${{ causes, causeCount, isResolved }} />`}</div>
-    <span>${isResolved ? number(incident.dead) > 0 && html`<a href=${link("dead", "", { queue: onlyQueue })}>Check for dead tasks</a>` : html`<${SuggestedAction} ...${{ incident, may, again }} />`}</span>`;
+    <span>${isResolved ? number(incident.dead) > 0 && html`<a class="optional" href=${link("dead", "", { queue: onlyQueue })}>Check for dead tasks</a>` : html`<${SuggestedAction} ...${{ incident, may, again }} />`}</span>`;
 }
 
 /** A list of incidents in a stable order. Those beyond `most` are collapsed under "n more". */

@@ -3,6 +3,7 @@ import { call, usePolled } from "../core/api.js";
 import { ErrorBanner, Table, link } from "../core/components.js";
 import { count, countOrDash, failed, failureRate, micros, number } from "../core/format.js";
 import { html } from "../core/html.js";
+import { seesTasks } from "../core/monitor-role.js";
 import { AutocompleteField } from "../core/suggest.js";
 import { History } from "../charts/chart.js";
 import { fetchBacklog } from "./function-backlog.js";
@@ -24,7 +25,7 @@ function withBacklog(stats, backlog) {
 
 function Row({ queue, function: name, events = {}, runTime = {}, earlierP50Us, recentP50Us, backlog, hasMoves, ...counts }) {
   const tasks = stands => {
-    if (!counts[stands]) return backlog.isPartial || !name ? "?" : "–";
+    if (!counts[stands]) return backlog.isPartial || !name || !seesTasks(queue) ? "?" : "–";
     return html`<a href=${link("tasks", "", { queue, function: name, stands })}>${backlog.isPartial && "≥ "}${count(counts[stands])}</a>`;
   };
   const isSlower = number(recentP50Us) > number(earlierP50Us);
@@ -48,7 +49,7 @@ export function QueueFunctions({ queue }) {
 /** All functions, or the one named in the URL. */
 export function Functions({ name, may, query: { queue = "", find = "", hours = "1" } }) {
   const { data, error, of } = useFunctions({ queue, search: name || find, maxFunctions: name ? 1000 : MAX_ROWS }, hours);
-  const backlog = usePolled(() => fetchBacklog(queue, name), [queue, name], 10000);
+  const backlog = usePolled(async () => (seesTasks(queue) ? fetchBacklog(queue, name) : {}), [queue, name], 10000);
   const rows = withBacklog(data?.functions ?? [], (backlog.data?.rows ?? []).filter(row => row.function.includes(find))).filter(row => !name || row.function === name);
   const queues = queue ? [queue] : rows.map(row => row.queue).sort();
   const show = event => { event.preventDefault(); location.hash = link("functions", "", { ...Object.fromEntries(new FormData(event.target)), hours }); };
@@ -59,7 +60,7 @@ export function Functions({ name, may, query: { queue = "", find = "", hours = "
       <form class="row" onSubmit=${show}><label>Name<input name="find" type="search" autocapitalize="none" defaultValue=${find} placeholder="Contains…" /></label>
         <${AutocompleteField} name="queue" label="Queue" value=${queue} tasks=${[]} /><button class="primary">Search</button></form>`}
     <p class="pick" role="group" aria-label="Period">${Object.entries(PERIODS).map(([one, text]) => html`<a href=${link("functions", name, { queue, find, hours: one })} aria-current=${one === hours ? "true" : null}>${text}</a>`)}</p>
-    <${ErrorBanner} error=${error ?? backlog.error} /><${FunctionTable} rows=${rows} of=${[of, backlog.of].join()} backlog=${backlog.data ?? { isPartial: true }} />
+    <${ErrorBanner} error=${error ?? backlog.error} /><${FunctionTable} rows=${rows} of=${[of, backlog.of].join()} backlog=${seesTasks(queue) && (backlog.data ?? { isPartial: true })} />
     ${backlog.data?.isPartial && html`<p class="soft">The backlog is too large to count completely.${!name && " Open a function to count only its tasks."}</p>`}
     ${data && !rows.length && html`<p class="soft">No matching attempt has ended in this period. A task's function is its metadata entry “function”.</p>`}
     ${data?.hasMore && !name && html`<p class="soft">Only the busiest functions are shown. Search by name to find others.</p>`}

@@ -3,6 +3,7 @@ import { SLOW_POLL_MS, call, usePolled } from "../core/api.js";
 import { ErrorBanner, Table, Totals, link } from "../core/components.js";
 import { count, countOrDash, failed, micros, number, shortTime, timestamp } from "../core/format.js";
 import { html } from "../core/html.js";
+import { mayOpen } from "../core/monitor-role.js";
 import { SimilarNames } from "../core/suggest.js";
 import { History } from "../charts/chart.js";
 import { QueueWorkers } from "../cluster/workers.js";
@@ -77,7 +78,7 @@ export function Queue({ name, may }) {
   return html`<h2>${name}${settings.paused && html`<span class="chip hot">paused</span>`}</h2>
     <${ErrorBanner} error=${about.error} />${summary.data?.late && !settings.paused && html`<${Delay} ...${summary.data} />`}
     ${isUnknown && html`<p class="bar">The queue ${name} does not exist: it has no tasks or settings, and has had no tasks in recent months. <${SimilarNames} page="queue" name=${name} /></p>`}
-    ${settings.paused && html`<p class="bar">Paused since ${timestamp(stats.pausedSince)}${pausedUntil(settings)}. <a href=${link("audit", "", { find: `pause queue ${name}` })}>View in audit log</a></p>`}
+    ${settings.paused && html`<p class="bar">Paused since ${timestamp(stats.pausedSince)}${pausedUntil(settings)}. <a class="optional" href=${link("audit", "", { find: `pause queue ${name}` })}>View in audit log</a></p>`}
     <${PausedFunctions} queue=${name} pauses=${settings.pausedFunctions} may=${may} done=${about.again} />
     <${PausedStages} queue=${name} pauses=${settings.pausedStates} may=${may} done=${about.again} />
     <${QueueIncidents} queue=${name} isLate=${Boolean(summary.data?.late)} may=${may} />${summary.data && html`<${QueueTotals} summary=${summary.data} />`}
@@ -91,5 +92,5 @@ export function Queue({ name, may }) {
     <${QueueFunctions} queue=${name} />
     ${totalBytes(stats.storedBytes) > 0 && html`<h3>Storage</h3><${Storage} queues=${[stats]} />`}
     ${hasLimits && html`<h3>Named limits</h3><${LimitTable} found=${limits.data} of=${limits.of} may=${may} again=${limits.again} queue=${name} />`}
-    ${settings.groupBy && html`<${Groups} queue=${name} settings=${settings} groups=${about.data.groups ?? []} hasMore=${about.data.hasMoreGroups} done=${about.again} disabled=${isReadOnly} />`}`;
+    ${settings.groupBy && mayOpen("task", name) && html`<${Groups} queue=${name} settings=${settings} groups=${about.data.groups ?? []} hasMore=${about.data.hasMoreGroups} done=${about.again} disabled=${isReadOnly} />`}`;
 }

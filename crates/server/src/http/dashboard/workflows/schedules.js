@@ -4,6 +4,7 @@ import { call, usePolled } from "../core/api.js";
 import { ActionButton, Badge, ErrorBanner, Table, TaskLink, link, onEnter } from "../core/components.js";
 import { ago, base64Of, countOrDash, counted, exactDuration, number, shortTime, timestamp } from "../core/format.js";
 import { html } from "../core/html.js";
+import { seesTasks } from "../core/monitor-role.js";
 import { Content } from "../tasks/content.js";
 
 /** A schedule's upcoming run times, fetched when the user expands them. */
@@ -15,18 +16,18 @@ function NextRuns({ schedule }) {
 
 function LastOutcome({ recent: [last] = [], consecutiveFailures, failedAttempts, lastTaskUuid, lastTick }) {
   const { taskUuid = lastTaskUuid, time = lastTick, status, isManual } = last ?? {};
-  return !taskUuid ? "–" : html`${status && html`<${Badge} status=${status} /> `}<a href=${link("task", taskUuid)}>${ago(time)}</a>${isManual && html`<div class="soft">triggered manually</div>`}
+  return !taskUuid && !last ? "–" : html`${status && html`<${Badge} status=${status} /> `}<a href=${taskUuid && link("task", taskUuid)}>${ago(time)}</a>${isManual && html`<div class="soft">triggered manually</div>`}
     ${(consecutiveFailures || failedAttempts) && html`<div class="hot">${consecutiveFailures ? counted(consecutiveFailures, "failed task") : counted(failedAttempts, "failed attempt")} in a row</div>`}`;
 }
 
 /** A schedule's recent tasks, and the task that it submits. */
 function Details({ name, declaredBy, author, recent = [], task = {} }) {
   const facts = [...[["Declared by", declaredBy], ["Author", author]].filter(([, value]) => value), ["Priority", task.priority ?? 0], ["Unique key", task.uniqueKey ?? "none"], ["Maximum attempts", task.maxAttempts ?? "default"], ...Object.entries(task.metadata ?? {}).filter(([key]) => key !== "corndogs.owner").sort()];
-  return html`<h3>Recent tasks</h3><${Table} label="Recent tasks" titles=${["Task", "Time", "Trigger", "Status", "#Run time", "Last error"]}>${recent.map(one => html`<tr key=${one.taskUuid}>
+  return html`<h3>Recent tasks</h3><${Table} label="Recent tasks" titles=${["Task", "Time", "Trigger", "Status", "#Run time", "Last error"]}>${recent.map(one => html`<tr key=${one.taskUuid ?? one.time}>
       <td><${TaskLink} uuid=${one.taskUuid} /></td><td>${timestamp(one.time)}</td><td>${one.isManual ? "manual" : "tick"}</td><td><${Badge} status=${one.status ?? "unknown"} /></td>
       <td class="n">${exactDuration(one.runTimeUs / 1000)}</td><td class="text error">${one.lastError}</td></tr>`)}</${Table}>
-    <p><a href=${link("tasks", "", { key: "corndogs.schedule", value: name, stands: "live and archived" })}>Show all tasks</a></p>
-    <h3>Task options</h3><dl class="facts card">${facts.map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl><${Content} title="Payload" base64=${task.payload} />`;
+    ${seesTasks(task.queue) ? html`<p><a href=${link("tasks", "", { key: "corndogs.schedule", value: name, stands: "live and archived" })}>Show all tasks</a></p>
+    <h3>Task options</h3><dl class="facts card">${facts.map(([name, value]) => html`<dt>${name}</dt><dd>${value}</dd>`)}</dl><${Content} title="Payload" base64=${task.payload} />` : html`<p class="soft">The payload, options and errors of its tasks require the role read.</p>`}`;
 }
 
 function Schedule({ schedule, may, again }) {

@@ -8,6 +8,7 @@ use tonic::Status;
 use super::delivery;
 use crate::access::Caller;
 use crate::api::monitoring::incidents::detection;
+use crate::api::request::authorization::READ;
 use crate::api::request::backend::{Backend, task_from_outcome};
 use crate::api::wire::status::to_status;
 use crate::diagnostics::incident_log::{
@@ -51,7 +52,7 @@ async fn round(backend: &Backend, caller: &Arc<Caller>) -> Result<(), Status> {
     let unreachable = unreachable_nodes(node).await?;
     let now = node.clock().now();
     let (mut log, _) =
-        detection::current_log(backend, &roster, caller, now, Some(unreachable)).await?;
+        detection::current_log(backend, &roster, (caller, READ), now, Some(unreachable)).await?;
     log.admit(now.wall_ns);
     if node
         .read_local(notices::message_task)

@@ -3,7 +3,7 @@
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_name;
 
-use crate::cli::connection::client::{ClientFlags, ClusterService};
+use super::client::{ClientFlags, ClusterService};
 use crate::proto::cluster::{Grant, WhoAmIRequest};
 
 /// A role, followed by the roles that include it, as `WhoAmI` names them.
@@ -38,6 +38,10 @@ impl Permissions {
 
     pub fn reads_everything(&self) -> bool {
         self.has(READ, None)
+    }
+
+    pub fn reads(&self, queue: &str) -> bool {
+        self.has(READ, Some(queue))
     }
 
     /// Whether the caller has one of the roles on a queue, or else on all queues.
