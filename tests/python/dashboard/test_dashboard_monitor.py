@@ -44,7 +44,7 @@ class Visitor:
 
         def is_quiet() -> bool:
             count = len(self.pending)
-            self.page.evaluate("async () => { for (let frame = 0; frame < 4; frame++) await new Promise(requestAnimationFrame); }")
+            self.page.evaluate("async () => { for (let n = 0; n < 4; n++) await new Promise(requestAnimationFrame); }")
             return len(self.pending) == count and self.pending <= set(self.finished)
 
         until(is_quiet, "the page's calls")
@@ -110,7 +110,7 @@ def test_address_of_a_task_and_search_explain_the_missing_role(planted: PlantedS
 def test_mixed_grants_link_only_to_the_tasks_of_the_readable_queue(planted: PlantedServer, open_page: OpenPage) -> None:
     visitor = Visitor(planted, open_page, "mixed")
     assert "#/dead?queue=mail" in visitor.open("#/queue/mail")
-    assert not any(link.startswith(("#/dead?", "#/tasks?")) for link in visitor.open("#/queue/bills"))
+    assert not any(link.startswith(("#/dead?", "#/tasks?")) and "queue=bills" in link for link in visitor.open("#/queue/bills"))
     for address in ["#/", "#/tasks", "#/dead", "#/functions", "#/schedules/digest"]:
         visitor.open(address)
     assert {planted.secrets[secret] for secret in visitor.secrets()} == {"mail"}

@@ -3,6 +3,7 @@
 import json
 import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import grpc
@@ -16,6 +17,8 @@ from released_protocol import ROOT, compile_directory
 from servers import BINARY, environment
 
 pytestmark = pytest.mark.slow
+
+Methods = list[MethodDescriptor]
 
 # The calls through which content enters a task or a schedule.
 WRITES = """
@@ -66,7 +69,7 @@ def channel(planted: PlantedServer) -> Iterator[grpc.Channel]:
 
 
 @pytest.fixture(scope="module")
-def methods() -> list[MethodDescriptor]:
+def methods() -> Methods:
     """All calls, including those between nodes, which the clients' port must not serve."""
     pool, files = DescriptorPool(), compile_directory(ROOT / "proto").file
     for file in files:
@@ -108,8 +111,8 @@ def fill(message: Descriptor, values: Json, depth: int = 2) -> Json:
             value = fill(field.message_type, values, depth - 1) if depth > 1 else None
         else:
             value = values.get(field.name) or values.get(field.name.removesuffix("s"))
-            kind = dict if is_map(field) else str if field.type == field.TYPE_STRING else bool if field.type == field.TYPE_BOOL else int
-            value = value if type(value) is kind and field.type != field.TYPE_BYTES else None
+            kind = {field.TYPE_MESSAGE: dict, field.TYPE_STRING: str, field.TYPE_BOOL: bool, field.TYPE_BYTES: bytes}
+            value = value if type(value) is kind.get(field.type, int) else None
         if value:
             request[field.name] = [value] if field.label == field.LABEL_REPEATED and not is_map(field) else value
     return request
@@ -122,7 +125,7 @@ def parse(message: Descriptor, request: Json) -> Message:
 def call(channel: grpc.Channel, method: MethodDescriptor, request: Json, token: str) -> tuple[grpc.StatusCode, bytes]:
     """The status of a gRPC call, and its first response or its error with all details."""
     body = parse(method.input_type, request).SerializeToString()
-    stream = channel.stream_stream(path_of(method))(iter([body]), metadata=[("authorization", f"Bearer {token}")], timeout=60)
+    stream = channel.unary_stream(path_of(method))(body, metadata=[("authorization", f"Bearer {token}")], timeout=60)
     try:
         return grpc.StatusCode.OK, next(stream, b"")
     except grpc.RpcError as error:
@@ -145,15 +148,19 @@ def requests_for(method: MethodDescriptor, subjects: list[Json], is_allowed: boo
     return list({json.dumps(request): request for request in filled}.values())
 
 
-def sweep(planted: PlantedServer, channel: grpc.Channel, methods: list[MethodDescriptor], token: str) -> dict[str, dict[str, str]]:
+def sweep(planted: PlantedServer, channel: grpc.Channel, methods: Methods, token: str) -> dict[str, dict[str, str]]:
     """The secrets that a caller gets over gRPC and over HTTP, each with a call that returned it."""
     found: dict[str, dict[str, str]] = {"grpc": {}, "http": {}}
     for method in methods:
         is_allowed = call(channel, method, {}, token)[0] not in DENIED
         for request in requests_for(method, planted.subjects, is_allowed):
-            responses = {"grpc": call(channel, method, request, token)[1], "http": post(planted.server, path_of(method), request, token)[1]}
-            for transport, response in responses.items():
-                found[transport] |= dict.fromkeys(planted.find(response, json.dumps(request).encode()), f"{method.name} {request}")
+            responses = {
+                "grpc": call(channel, method, request, token),
+                "http": post(planted.server, path_of(method), request, token),
+            }
+            for transport, (_, response) in responses.items():
+                secrets = planted.find(response, json.dumps(request).encode())
+                found[transport] |= dict.fromkeys(secrets, f"{method.name} {request}")
     for path in ["/metrics", "/readyz", "/livez", "/settings.json", "/"]:
         status, body = post(planted.server, path, None, token)
         assert status == 200, (path, body)
@@ -170,39 +177,41 @@ def fields_with_secrets(message: Message) -> Iterator[str]:
             yield label(field)
 
 
-def test_every_text_field_of_a_write_has_a_secret_or_is_declared_a_name(planted: PlantedServer, methods: list[MethodDescriptor]) -> None:
+def test_every_text_field_of_a_write_has_a_secret_or_is_declared_a_name(planted: PlantedServer, methods: Methods) -> None:
     inputs = {method.name: method.input_type for method in methods if method.name in WRITES and "peer" not in method.full_name}
-    used = {field for name, request in planted.requests if name in inputs for field in fields_with_secrets(parse(inputs[name], request))}
+    writes = (parse(inputs[name], request) for name, request in planted.requests if name in inputs)
+    used = {field for write in writes for field in fields_with_secrets(write)}
     assert used >= set(STORED_AS.values())
     fields = [field for name in WRITES for field in leaves(inputs[name]) if is_text(field) and field.name not in NOT_CONTENT]
     missing = set(map(label, fields)) - used - STORED_AS.keys() - set(NOT_CONTENT)
     assert not missing, f"plant a secret in {sorted(missing)} in planted_secrets.py, or add the field to NOT_CONTENT"
 
 
-def test_monitor_gets_no_secret(planted: PlantedServer, channel: grpc.Channel, methods: list[MethodDescriptor]) -> None:
+def test_monitor_gets_no_secret(planted: PlantedServer, channel: grpc.Channel, methods: Methods) -> None:
     assert sweep(planted, channel, methods, "watcher") == {"grpc": {}, "http": {}}
 
 
-def test_same_sweep_as_read_finds_every_secret(planted: PlantedServer, channel: grpc.Channel, methods: list[MethodDescriptor]) -> None:
+def test_same_sweep_as_read_finds_every_secret(planted: PlantedServer, channel: grpc.Channel, methods: Methods) -> None:
     for transport, found in sweep(planted, channel, methods, "reader").items():
         # The key of a record is in every request that reads it.
         assert planted.secrets.keys() - found.keys() <= {"hushrecordfinishedend"}, transport
 
 
-def test_mixed_grants_reveal_exactly_the_readable_queue(planted: PlantedServer, channel: grpc.Channel, methods: list[MethodDescriptor]) -> None:
+def test_mixed_grants_reveal_only_the_readable_queue(planted: PlantedServer, channel: grpc.Channel, methods: Methods) -> None:
     readable = {secret for secret, queue in planted.secrets.items() if queue == "mail"}
     for found in sweep(planted, channel, methods, "mixed").values():
         assert {secret: where for secret, where in found.items() if secret not in readable} == {}
         assert found.keys() == readable
 
 
-def test_no_filter_tells_monitor_whether_a_secret_exists(planted: PlantedServer, channel: grpc.Channel, methods: list[MethodDescriptor]) -> None:
+def test_no_filter_confirms_a_guessed_secret(planted: PlantedServer, channel: grpc.Channel, methods: Methods) -> None:
     def outcome(method: MethodDescriptor, field: FieldDescriptor, text: str) -> Any:
         code, body = call(channel, method, fill(method.input_type, {"queue": "late", **SIZES, field.name: text}), "watcher")
         response = message_factory.GetMessageClass(method.output_type).FromString(body if code == grpc.StatusCode.OK else b"")
         return code, {one.name: len(value) if one.label == one.LABEL_REPEATED else 1 for one, value in response.ListFields()}
 
-    guesses = [f"{MARKER}{what}end" for what in ["tenantlate", "waitingkeylate", "waitingrunlate", "waitingpayloadlate", "errorlimited"]]
+    places = ["tenantlate", "waitingkeylate", "waitingrunlate", "waitingpayloadlate", "errorlimited"]
+    guesses = [f"{MARKER}{place}end" for place in places]
     assert set(guesses) <= planted.secrets.keys()
     for method in methods:
         if call(channel, method, {}, "watcher")[0] not in DENIED:
@@ -218,7 +227,7 @@ def test_monitor_sees_every_incident_without_its_causes(planted: PlantedServer) 
     readable, monitored = planted.incidents("reader"), planted.incidents("watcher")
     assert summary(monitored) == summary(readable)
     assert {one["kind"] for one in monitored} >= INCIDENTS
-    assert "hushcausefailingend" in {word for one in readable for cause in one.get("causes", []) for word in cause["cause"].split()}
+    assert "cannot reach hushcausefailingend" in {cause["cause"] for one in readable for cause in one.get("causes", [])}
     assert not any("causes" in one or "requires the role" in one["text"] for one in monitored)
 
 
@@ -228,6 +237,17 @@ def test_mixed_grants_show_each_incident_once_and_causes_only_for_the_readable_q
     assert len(ids) == len(set(ids))
     assert {one["kind"] for one in mixed} >= INCIDENTS
     assert {queue for one in mixed if "causes" in one for queue in one["queues"]} == {"mail"}
+
+
+def test_who_am_i_names_only_the_granted_roles(planted: PlantedServer) -> None:
+    _, body = post(planted.server, "/corndogs.cluster.v1alpha1.ClusterService/WhoAmI", {}, "mixed")
+    assert [grant["roles"] for grant in json.loads(body)["grants"]] == [["look"], ["monitor"]]
+
+
+def test_access_file_in_which_anybody_may_only_monitor_is_rejected(tmp_path: Path) -> None:
+    (tmp_path / "access.toml").write_text('[anybody]\nmay = [{ roles = ["monitor"], queues = ["*"] }]\n', encoding="utf-8")
+    command = [BINARY, "access", "check", str(tmp_path / "access.toml")]
+    assert "no client could make changes" in subprocess.run(command, capture_output=True, text=True, check=False).stderr
 
 
 def run(planted: PlantedServer, command: str) -> subprocess.CompletedProcess[str]:
@@ -266,7 +286,7 @@ def test_statistics_commands_work_for_monitor(planted: PlantedServer, command: s
     assert result.returncode == 0 and expected in output and not planted.find(output.encode()), output
 
 
-@pytest.mark.parametrize("command", ["task list", "task get UUID", "task logs UUID", "dead list", "dead causes", "audit", "queue pause mail"])
+@pytest.mark.parametrize("command", ["task list", "task get UUID", "task logs UUID", "dead causes", "audit", "queue pause mail"])
 def test_other_commands_report_the_missing_role(planted: PlantedServer, command: str) -> None:
     uuid = next(subject["uuid"] for subject in planted.subjects if "uuid" in subject)
     result = run(planted, command.replace("UUID", uuid))

@@ -48,8 +48,9 @@ def post(server: Server, path: str, request: Json | None, token: str) -> tuple[i
     """The status and body of a JSON call, or of a GET if there is no request."""
     headers = {"content-type": "application/json", "authorization": f"Bearer {token}"}
     body = None if request is None else json.dumps(request).encode()
+    url = f"http://127.0.0.1:{server.port}{path}"
     try:
-        response = urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{server.port}{path}", body, headers), timeout=60)
+        response = urllib.request.urlopen(urllib.request.Request(url, body, headers), timeout=60)
     except urllib.error.HTTPError as error:
         response = error
     with response:
@@ -80,7 +81,8 @@ class PlantedServer:
 
     def plant(self) -> None:
         probe = {"queue": "mail", "pauseState": {"state": "unused"}}
-        until(lambda: post(self.server, "/corndogs.v1alpha1.CorndogsService/SetQueue", probe, "root")[0] == 200, "the newest version")
+        path = "/corndogs.v1alpha1.CorndogsService/SetQueue"
+        until(lambda: post(self.server, path, probe, "root")[0] == 200, "the newest cluster version")
         # After a day, dead tasks have an incident of their own, and a silent worker is missing.
         self._mail("old")
         self._use_queue("abandoned")
@@ -171,7 +173,8 @@ class PlantedServer:
 
     def _finished(self) -> None:
         self._use_queue("finished")
-        self.call("CompleteTask", **self._start("done", keepResult=True), result=self._bytes("result"), used={self._secret("used"): 1})
+        lease = self._start("done", keepResult=True)
+        self.call("CompleteTask", **lease, result=self._bytes("result"), used={self._secret("used"): 1})
         self.call("CompleteTask", **self._start("lost", keepResult=True), resultMissing=self._secret("missing"))
         self.call("CancelTask", uuid=self._submit("canceled"))
         self.call("UpdateTask", **self._start("moved", payload=None), newState="checked", payload=self._bytes("update"))
@@ -202,7 +205,8 @@ class PlantedServer:
         self._use_queue("failing")
         details = {field: self._secret(field.lower()) for field in ["errorType", "location", "stackTrace"]}
         lease = self._start("retried", payload=None)
-        self.call("FailTask", **lease, retryAfter=LEASE_S, message=self._secret("error"), errorDetails=details, payload=self._bytes("retry"))
+        failure = {"message": self._secret("error"), "errorDetails": details, "payload": self._bytes("retry")}
+        self.call("FailTask", **lease, retryAfter=LEASE_S, **failure)
         for _ in range(24):
             self.call("SubmitTask", queue="failing", metadata={"function": "send", "customer": self._secret("customer")})
             self.call("FailTask", **self._claim(), retryAfter=LEASE_S, message=f"cannot reach {self._secret('cause')}")

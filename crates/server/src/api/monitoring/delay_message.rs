@@ -156,7 +156,7 @@ impl Blockers {
     }
 }
 
-/// The facts about all queues that explain the delay of one. They cover only what the caller may read.
+/// The facts about all queues that explain the delay of one. They cover only what the caller may see.
 pub struct DelayContext<'a> {
     pub roster: &'a Roster,
     /// The queues that have workers, but have had no task lately.

@@ -56,7 +56,7 @@ pub async fn list(
     }
     if may_monitor_more(caller) {
         let monitored = detect(backend, roster, (caller, MONITOR), with_history, now).await?;
-        redaction::merge(&mut incidents, monitored.0, now.wall_ns);
+        redaction::merge(&mut incidents, monitored.0);
         percent = monitored.1;
     }
     replace_disk_incident(backend, &mut incidents);

@@ -3,8 +3,8 @@
 //! An incident keeps its text and subject only if its kind is listed here. All others are described again, from their
 //! counts and queues.
 
-use super::{failure_message, stalls};
-use crate::api::convert::formatting::{escape_bidi, format_count, format_list};
+use super::stalls;
+use crate::api::convert::formatting::{escape_bidi, format_count, format_list, format_number};
 use crate::proto::v1alpha1::Incident;
 
 /// The kinds whose text and subject consist of numbers, names and operators' words, and never quote or identify a task.
@@ -30,7 +30,7 @@ const KINDS_WITHOUT_CONTENT: &[&str] = &[
 const KINDS_ABOUT_WORKERS: &[&str] = &["hung", "vanished"];
 
 /// Adds the `monitored` incidents that are not among the `readable` ones, without their content.
-pub fn merge(readable: &mut Vec<Incident>, monitored: Vec<Incident>, now_ns: i64) {
+pub fn merge(readable: &mut Vec<Incident>, monitored: Vec<Incident>) {
     let mut added = Vec::new();
     for mut incident in monitored {
         if readable.iter().any(|other| is_same(other, &incident)) {
@@ -40,7 +40,7 @@ pub fn merge(readable: &mut Vec<Incident>, monitored: Vec<Incident>, now_ns: i64
         if readable.iter().any(|other| other.id == incident.id) {
             incident.id.clear();
         }
-        added.push(redact(incident, now_ns));
+        added.push(redact(incident));
     }
     readable.extend(added);
 }
@@ -51,7 +51,7 @@ fn is_same(a: &Incident, b: &Incident) -> bool {
         && (!a.queues.is_empty() || a.subject == b.subject)
 }
 
-fn redact(incident: Incident, now_ns: i64) -> Incident {
+fn redact(incident: Incident) -> Incident {
     let has_no_content = KINDS_WITHOUT_CONTENT.contains(&&*incident.kind);
     let keeps_subject = has_no_content || KINDS_ABOUT_WORKERS.contains(&&*incident.kind);
     let mut redacted = Incident {
@@ -71,14 +71,13 @@ fn redact(incident: Incident, now_ns: i64) -> Incident {
     }
     redacted.text = match has_no_content {
         true => incident.text,
-        false => escape_bidi(&describe(&redacted, now_ns)),
+        false => escape_bidi(&describe(&redacted)),
     };
     redacted
 }
 
-fn describe(incident: &Incident, now_ns: i64) -> String {
-    let names: Vec<&str> = incident.queues.iter().map(String::as_str).collect();
-    let queues = format_list(names.iter().copied(), "queue");
+fn describe(incident: &Incident) -> String {
+    let queues = format_list(incident.queues.iter().map(String::as_str), "queue");
     let count = incident.tasks.unsigned_abs();
     let tasks = format_count(count, "task");
     let are = if count == 1 { "is" } else { "are" };
@@ -87,11 +86,10 @@ fn describe(incident: &Incident, now_ns: i64) -> String {
         name => format!("worker {name}"),
     };
     match &*incident.kind {
-        "failing" => {
-            let mut described = incident.clone();
-            failure_message::describe(&mut described, &names, &[], false, now_ns);
-            described.text
-        }
+        "failing" => match incident.dead.unsigned_abs() {
+            0 => format!("{tasks} failed in {queues}"),
+            dead => format!("{tasks} failed in {queues}: {} died", format_number(dead)),
+        },
         "dead" => format!("{tasks} {are} dead in {queues}"),
         "late" => format!("{queues} is late: {}", stalls::format_waiting(count)),
         "full" if incident.until == 0 => format!("{queues} is full and has rejected {tasks}"),
