@@ -21,16 +21,16 @@ pytestmark = pytest.mark.slow
 Methods = list[MethodDescriptor]
 
 # The calls through which content enters a task or a schedule.
-WRITES = """
-SubmitTask PutSchedule UpdateTask CompleteTask ExtendTask FailTask ReleaseTask BeginStep SaveStep SuspendTask SignalTask
-SendMessage WriteTaskLogs WriteRecords
-""".split()
+WRITES = [
+    "SubmitTask", "PutSchedule", "UpdateTask", "CompleteTask", "ExtendTask", "FailTask", "ReleaseTask", "BeginStep",
+    "SaveStep", "SuspendTask", "SignalTask", "SendMessage", "WriteTaskLogs", "WriteRecords",
+]
 # Their text fields that hold no content: names that `monitor` may see, and references to tasks, whose uuids are secrets anyway.
-NOT_CONTENT = """
-uuid queue queues queue_weights current_state auto_target_state new_state override_current_state override_auto_target_state worker
-after before pause_limits namespace
-PutScheduleRequest.name PutScheduleRequest.cron PutScheduleRequest.time_zone PutScheduleRequest.declared_by
-""".split()
+NOT_CONTENT = [
+    "uuid", "queue", "queues", "queue_weights", "current_state", "auto_target_state", "new_state", "override_current_state",
+    "override_auto_target_state", "worker", "after", "before", "pause_limits", "namespace", "PutScheduleRequest.name",
+    "PutScheduleRequest.cron", "PutScheduleRequest.time_zone", "PutScheduleRequest.declared_by",
+]
 # Fields that are stored in the same place as another one, or refer to it. That one has a secret.
 STORED_AS = {
     "UpdateTaskRequest.used": "CompleteTaskRequest.used",
