@@ -65,7 +65,7 @@ pub fn by<T>(token: &str, request: T) -> Request<T> {
 
 /// The roles that the table in the docs gives for each call.
 fn documented() -> BTreeMap<String, BTreeSet<String>> {
-    let page = include_str!("../../../docs/operations/authentication.md");
+    let page = include_str!("../../../docs/rules/permissions.md");
     let table = page
         .split("\n## ")
         .find(|section| section.starts_with("Roles"));

@@ -16,7 +16,7 @@ use super::bodies::RequestBody;
 use super::services::Services;
 use crate::access::{AccessDenied, ClientInfo, RoleScope};
 use crate::api::connect::{ConnectAdapter, error_response};
-use crate::api::request::authorization::READ;
+use crate::api::request::authorization::MONITOR;
 use crate::config::value::QuotedValue;
 
 /// The path of the metrics, which cover all queues.
@@ -103,7 +103,7 @@ async fn authorize_scrape(
     let shown = shown.map(HeaderValue::as_bytes);
     let (guard, visitor) = (&services?.guard, visitor.ok_or(AccessDenied::NoToken)?);
     let known = guard.authenticate_new_call(visitor, shown).await?;
-    Ok(known.caller.require_role(READ, RoleScope::AllQueues)?)
+    Ok(known.caller.require_role(MONITOR, RoleScope::AllQueues)?)
 }
 
 /// An error response in plain text.

@@ -46,6 +46,7 @@ files! {
     SCRIPT "core/format.js";
     SCRIPT "core/html.js";
     SCRIPT "core/lockout.js";
+    SCRIPT "core/monitor-role.js";
     SCRIPT "core/navigation.js";
     SCRIPT "core/search.js";
     SCRIPT "core/settings.js";
