@@ -39,6 +39,7 @@ select_for() {
                                              lint rustfmt clippy; core; ci e2e cluster ;;
     tests/simulation/* | jepsen-lite/*)      lint rustfmt clippy; ci simulation jepsen-lite ;;
     tests/planted/*)                         lint planted ;;
+    tests/single-sign-on/*)                  lint collection dashboard ;;
     tests/clients/*)                         lint collection; ci clients ;;
     tests/python/kubernetes/real/*)          lint collection ;;
     tests/python/test_*.py | tests/python/*/test_*.py)

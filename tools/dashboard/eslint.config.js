@@ -14,5 +14,5 @@ export default [
     },
   },
   { files: ["crates/**/*.js"], languageOptions: { globals: globals.browser } },
-  { files: ["tools/**/*.js"], languageOptions: { globals: globals.nodeBuiltin } },
+  { files: ["{tests,tools}/**/*.js"], languageOptions: { globals: globals.nodeBuiltin } },
 ];

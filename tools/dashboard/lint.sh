@@ -8,6 +8,7 @@ cd "$(dirname "$0")/../.."
 dashboard=crates/server/src/http/dashboard
 tools=tools/dashboard
 exempt=$tools/exempt.txt
+node_scripts=("$tools"/*.js tests/single-sign-on/*.js)
 
 case $* in
 "") format=--check ;;
@@ -36,7 +37,7 @@ reject_matches() {
     return 1
 }
 
-reject_matches "the lock file must not name a registry" '"resolved"' $tools/package-lock.json
+reject_matches "the lock file must not name a registry" '"resolved"' {$tools,tests/single-sign-on}/package-lock.json
 reject_matches "$exempt lists files that don't exist" -vxFf <(scripts) $exempt
 for commit in $(git log --format=%h --diff-filter=AM -- $exempt); do
     reject_matches "$exempt may only shrink, but has grown since $commit" -vxFf <(git show "$commit:$exempt") $exempt
@@ -50,8 +51,8 @@ done < <(scripts)
 install_tools
 PATH=$PWD/$tools/node_modules/.bin:$PATH
 status=0
-prettier --config $tools/prettier.config.js "$format" "${checked[@]}" $tools/*.js || status=1
+prettier --config $tools/prettier.config.js "$format" "${checked[@]}" "${node_scripts[@]}" || status=1
 # ESLint ignores the type declarations.
-eslint --config $tools/eslint.config.js --max-warnings 0 --no-warn-ignored "${checked[@]}" $tools/*.js || status=1
+eslint --config $tools/eslint.config.js --max-warnings 0 --no-warn-ignored "${checked[@]}" "${node_scripts[@]}" || status=1
 node $tools/check-types.js "${checked[@]}" || status=1
 exit $status

@@ -8,6 +8,6 @@ CHROMIUM = shutil.which("chromium-headless-shell") or shutil.which("chromium")
 OFFLINE = ["--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic"]
 
 
-def launch(playwright):
+def launch(playwright, *options):
     # Nothing waits for the zygote process, so the CPU time of its renderers would not be reported.
-    return playwright.chromium.launch(executable_path=CHROMIUM, args=[*OFFLINE, "--no-zygote"])
+    return playwright.chromium.launch(executable_path=CHROMIUM, args=[*OFFLINE, "--no-zygote", *options])

@@ -56,6 +56,9 @@ NOT_RUN = {
     ("docs/operations/dashboard.md", "location /corndogs/"): "it is a part of nginx's configuration",
     ("docs/operations/proxies.md", "upstream corndogs"): "test_relay_proxies.py runs it",
     ("docs/operations/proxies.md", "listen corndogs"): "the same",
+    ("docs/operations/single-sign-on.md", "oauth2-proxy"): "it needs a provider; tests/single-sign-on runs it",
+    ("docs/operations/single-sign-on.md", "oidc-gen"): "the same",
+    ("docs/operations/single-sign-on.md", "(umask 077"): "the same",
     ("docs/operations/install.md", "cargo install"): "it builds the project",
     ("docs/operations/install.md", "python3 packaging/build.py"): "it builds the project; test_packages.py packages the program",
     ("docs/operations/install.md", "docker build"): "it needs a Docker engine; test_chart.py checks the Dockerfile",
@@ -105,10 +108,8 @@ SHOWS = {
 }
 
 # What the documents assume to exist.
-KEYS = '{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}'
 BEFORE = {
     "docs/operations/tls.md": "pip install pycorndogs grpclib protobuf",
-    "docs/operations/authentication.md": f"echo '{KEYS}' | tee kubernetes.json login.json",
 }
 
 # Values for placeholders; `Reader.fill` has more.
