@@ -67,8 +67,8 @@ pub fn by<T>(token: &str, request: T) -> Request<T> {
 fn documented() -> BTreeMap<String, BTreeSet<String>> {
     let page = include_str!("../../../docs/rules/permissions.md");
     let table = page
-        .split("\n## ")
-        .find(|section| section.starts_with("Roles"));
+        .split("\n##")
+        .find(|section| section.starts_with(" Calls and roles"));
     let table = table.unwrap();
     let rows = table.lines().filter_map(|line| {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();

@@ -1,5 +1,6 @@
 """Key discovery for OpenID issuers, with an issuer on loopback."""
 
+import base64
 import contextlib
 import http.client
 import http.server
@@ -12,7 +13,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import trustme
-from issuers import DOCUMENT, KEYS, Issuer, Key
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import padding, rsa
+from issuers import DOCUMENT, KEYS, Issuer, Key, encode
 from polling import until
 from servers import BINARY, PATIENCE, Cluster, Server, environment, metric
 from test_notification_scenarios import Stage
@@ -63,6 +66,15 @@ def test_flood_of_unknown_keys_admits_nobody_and_only_delays_a_rotation(start, i
     clock.advance(61)
     assert status(server, rotated) == 200
     assert status(server, forged[0]) == 401
+
+
+def test_rsa_modulus_with_a_leading_zero_in_padded_standard_base64(start, issuer, tmp_path):
+    key = rsa.generate_private_key(65537, 2048)
+    modulus = base64.b64encode(key.public_key().public_numbers().n.to_bytes(257, "big")).decode()
+    issuer.responses[KEYS] = (200, {}, {"keys": [{"kty": "RSA", "n": modulus, "e": "AQAB"}]})
+    message = encode(b'{"alg": "RS256"}') + "." + issuer.token().split(".")[1]
+    signature = key.sign(message.encode(), padding.PKCS1v15(), hashes.SHA256())
+    assert status(start(issuer.access_file(tmp_path)), f"{message}.{encode(signature)}") == 200
 
 
 def endless(handler):

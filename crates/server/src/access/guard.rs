@@ -103,9 +103,9 @@ impl AccessGuard {
         invalid.map(|(path, _)| path.clone()).collect()
     }
 
-    /// Describes the first issuer whose keys have failed to download for too long.
+    /// Describes the issuers whose keys have failed to download for too long.
     pub fn issuer_problem(&self) -> Option<String> {
-        issuer_problems(&self.rules.borrow()).next()
+        issuer_problems(&self.rules.borrow()).reduce(|all, next| format!("{all}; {next}"))
     }
 
     fn from_receiver(rules: watch::Receiver<Arc<AccessRules>>) -> Self {

@@ -19,6 +19,8 @@ pub struct IssuerEntry {
     token_file: Option<String>,
     #[serde(default)]
     combine_roles: bool,
+    #[serde(default)]
+    split_claims: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -65,6 +67,7 @@ impl IssuerEntry {
             audiences,
             keys,
             combines_roles: self.combine_roles,
+            split_claims: self.split_claims,
         })
     }
 

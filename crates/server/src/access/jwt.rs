@@ -35,6 +35,8 @@ pub struct Issuer {
     pub keys: Keys,
     /// Whether a JWT has the roles of all matching callers, instead of the first.
     pub combines_roles: bool,
+    /// The claims that are lists separated by spaces, such as OAuth's `scope`.
+    pub split_claims: Vec<String>,
 }
 
 /// Where an issuer's keys come from.
@@ -97,6 +99,17 @@ impl Claims {
         }
     }
 
+    fn split(mut self, claims: &[String]) -> Self {
+        for claim in claims {
+            if let Some(value) = self.values.get_mut(claim)
+                && let Some(text) = value.as_str()
+            {
+                *value = text.split(' ').collect();
+            }
+        }
+        self
+    }
+
     /// A human-readable name of the user or service.
     pub fn subject(&self) -> &str {
         let named = ["email", "preferred_username", "sub"].into_iter();
@@ -150,7 +163,12 @@ pub fn verify<'a>(
     let keys = issuer.current_keys().unwrap_or_default();
     for key in keys.candidates(&header) {
         match decode(token, key, &rules) {
-            Ok(decoded) => return Ok((to_claims(decoded.claims)?, issuer)),
+            Ok(decoded) => {
+                return Ok((
+                    to_claims(decoded.claims)?.split(&issuer.split_claims),
+                    issuer,
+                ));
+            }
             Err(error) => why = rejection_reason(error.kind()).or(why),
         }
     }

@@ -1,5 +1,7 @@
 //! The public keys of a JWT issuer.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey, Header};
 use serde::Deserialize;
@@ -63,7 +65,7 @@ impl IssuerKeys {
 
 impl IssuerKey {
     fn from_jwk(value: &Value) -> Option<Self> {
-        let jwk = Jwk::deserialize(value).ok()?;
+        let jwk = Jwk::deserialize(normalize_numbers(value)).ok()?;
         let is_secret = matches!(jwk.algorithm, AlgorithmParameters::OctetKey(_));
         let encrypts = jwk.common.public_key_use == Some(PublicKeyUse::Encryption);
         let algorithm = value.get("alg").and_then(Value::as_str);
@@ -83,4 +85,25 @@ impl IssuerKey {
         };
         has_id && self.algorithm.is_none_or(|own| own == algorithm)
     }
+}
+
+/// Some providers publish padded or standard base64, or an RSA modulus with a leading zero byte, which would verify nothing.
+fn normalize_numbers(jwk: &Value) -> Value {
+    let mut jwk = jwk.clone();
+    for name in ["n", "e", "x", "y"] {
+        if let Some(Value::String(text)) = jwk.get_mut(name)
+            && let Ok(bytes) = URL_SAFE_NO_PAD.decode(
+                text.trim_end_matches('=')
+                    .replace('+', "-")
+                    .replace('/', "_"),
+            )
+        {
+            let is_coordinate = matches!(name, "x" | "y");
+            let digits = bytes
+                .into_iter()
+                .skip_while(|byte| *byte == 0 && !is_coordinate);
+            *text = URL_SAFE_NO_PAD.encode(digits.collect::<Vec<_>>());
+        }
+    }
+    jwk
 }

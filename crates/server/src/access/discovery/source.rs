@@ -47,6 +47,9 @@ impl KeySource {
             None if self.issuer.contains(['?', '#']) => {
                 Err("with discover, the name must be a URL without a query or fragment".to_owned())
             }
+            None if self.issuer.ends_with(DOCUMENT_PATH) => Err(format!(
+                "the name must be the JWTs' iss, without {DOCUMENT_PATH}"
+            )),
             None => {
                 let base = self.issuer.trim_end_matches('/');
                 secure_url(&format!("{base}{DOCUMENT_PATH}"), true)

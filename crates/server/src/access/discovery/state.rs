@@ -142,6 +142,8 @@ impl KeyState {
         self.is_downloading = false;
         let cause = match result {
             Ok(mut set) => {
+                // Calls that this set doesn't satisfy request another download.
+                self.is_requested = false;
                 // Callers are authenticated again whenever this pointer changes.
                 if let Some(same) = self.set.as_ref().filter(|old| old.text == set.text) {
                     set.keys = same.keys.clone();

@@ -75,6 +75,18 @@ fn jwt_is_worth_retrying_only_if_it_is_newer_than_the_last_download() {
 }
 
 #[test]
+fn calls_during_a_download_do_not_use_up_the_next_one() {
+    let mut state = downloaded();
+    state.request(Some(SECOND), SECOND);
+    assert!(state.begin_download(SECOND));
+    state.request(Some(SECOND), SECOND);
+    state.finish_download(KeySet::parse(key_set(&["b"]).into(), SECOND), SECOND);
+    assert!(!tick(&mut state, 70 * SECOND, Some(&["b"])));
+    state.request(Some(75 * SECOND), 75 * SECOND);
+    assert!(tick(&mut state, 75 * SECOND, Some(&["c"])));
+}
+
+#[test]
 fn keys_outlast_an_outage_for_a_day_and_the_incident_comes_early() {
     let mut state = downloaded();
     for minute in 1..25 * 60 {

@@ -257,6 +257,22 @@ fn dotted_path_matches_a_nested_claim_unless_the_literal_name_exists() {
 }
 
 #[test]
+fn one_of_several_scopes_matches_only_with_split_claims() {
+    for (settings, scope, matches) in [
+        ("", "openid jobs", false),
+        (r#"split_claims = ["scope"]"#, "openid jobs", true),
+        (r#"split_claims = ["scope"]"#, "openid jobs:read", false),
+    ] {
+        let file = file_with(settings, &[("c", r#"scope = "jobs""#, "read")]);
+        assert_eq!(
+            authenticate(&file, &json!({"scope": scope})).is_ok(),
+            matches,
+            "{settings} {scope}"
+        );
+    }
+}
+
+#[test]
 fn member_of_two_groups_has_both_roles_only_with_combine_roles() {
     let callers = [
         ("dev", r#"groups = "dev""#, "read"),

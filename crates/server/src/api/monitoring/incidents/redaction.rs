@@ -16,6 +16,7 @@ const KINDS_WITHOUT_CONTENT: &[&str] = &[
     "disk",
     "evicted",
     "expired",
+    "issuer",
     "node",
     "paused",
     "paused_function",
