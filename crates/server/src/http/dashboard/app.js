@@ -12,7 +12,6 @@ import { onTokenShared, setAccepted, signIn, signOut, token, tokenReady } from "
 import { Audit } from "./cluster/audit.js";
 import { Cluster } from "./cluster/cluster.js";
 import { Workers } from "./cluster/workers.js";
-import { Limits } from "./limits/limits.js";
 import { Overview } from "./overview/overview.js";
 import { Functions } from "./queues/functions.js";
 import { Queues } from "./queues/queues.js";
@@ -36,7 +35,7 @@ const PAGES = {
   functions: ["Functions", Functions],
   runs: ["Runs", onDemand("./workflows/runs.js", "Runs")],
   dead: ["Dead-letter queue", DeadLetterQueue],
-  limits: ["Limits", Limits],
+  limits: ["Limits", onDemand("./limits/limits.js", "Limits")],
   workers: ["Workers", Workers],
   schedules: ["Schedules", onDemand("./workflows/schedules.js", "Schedules")],
   cluster: ["Cluster", Cluster],
