@@ -12,7 +12,7 @@ from dashboard_support import PAGES, call, fill, open_settings, open_tab
 from playwright.sync_api import expect
 from servers import BINARY
 
-MOST_BYTES = 280_000
+MOST_BYTES = 270_000
 
 
 def test_every_page_is_accessible(start, open_page):

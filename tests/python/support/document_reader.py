@@ -59,6 +59,8 @@ NOT_RUN = {
     ("docs/operations/single-sign-on.md", "oauth2-proxy"): "it needs a provider; tests/single-sign-on runs it",
     ("docs/operations/single-sign-on.md", "oidc-gen"): "the same",
     ("docs/operations/single-sign-on.md", "(umask 077"): "the same",
+    ("docs/operations/authentication.md", "access:"): "it needs a Kubernetes cluster; test_lifecycle.py installs such values",
+    ("docs/operations/authentication.md", "volumes:"): "it is part of a pod",
     ("docs/operations/install.md", "cargo install"): "it builds the project",
     ("docs/operations/install.md", "python3 packaging/build.py"): "it builds the project; test_packages.py packages the program",
     ("docs/operations/install.md", "docker build"): "it needs a Docker engine; test_chart.py checks the Dockerfile",
