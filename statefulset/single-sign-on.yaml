@@ -11,7 +11,7 @@ access:
     [[caller]]
     name = "engineers"
     claims = [{ iss = "https://login.example", groups = "engineering" }]
-    may = [{ roles = ["read"], queues = ["*"] }]
+    may = [{ roles = ["monitor"], queues = ["*"] }]
 
 service:
   extraPorts:

@@ -20,10 +20,11 @@ from servers import BINARY, environment, free_ports
 SERVICE = "corndogs.v1alpha1.CorndogsService"
 DEEP_LINK = f"{SITE}/#/tasks?queue=mail"
 ACCOUNTS = {
-    "ann": {"groups": ["engineering", "mail"]},
-    "ben": {"groups": ["engineering"]},
+    "ann": {"groups": ["support", "mail"]},
+    "ben": {"groups": ["support"]},
     "olga": {"realm_access": {"roles": ["staff", "ops"]}},
-    "max": {"groups": [*(str(uuid.uuid5(uuid.NAMESPACE_DNS, str(number))) for number in range(199)), "engineering"]},
+    "max": {"groups": [*(str(uuid.uuid5(uuid.NAMESPACE_DNS, str(number))) for number in range(199)), "support"]},
+    "kim": {"groups": ["engineering"]},
     "eve": {"groups": ["sales"]},
 }
 # A node downloads keys at most once a minute, and the dashboard retries at least as often.
@@ -129,6 +130,13 @@ def test_user_in_two_groups_has_the_roles_of_both(page):
     assert call(page, "SetQueue", queue="bills", paused=False)[0] == 403
 
 
+def test_engineer_sees_queues_but_no_tasks(page):
+    sign_in(page, "kim", SITE)
+    assert "mail" in call(page, "GetQueues")[1]["queues"]
+    assert call(page, "ListTasks", filter={"queue": "mail"})[0] == 403
+    expect(page.get_by_role("alert")).to_have_count(0)
+
+
 def test_nested_claim_grants_a_role_and_the_audit_log_names_the_person(page):
     sign_in(page, "olga", f"{SITE}/#/audit")
     assert call(page, "SetQueue", queue="reports", paused=True)[0] == 200
@@ -145,7 +153,7 @@ def test_user_without_a_caller_gets_access_by_joining_a_group_and_signing_in_aga
     sign_in(page, "eve")
     expect(page.get_by_role("alert")).to_contain_text(re.compile("Your account has no access.*eve@example.org"))
     assert page.evaluate("fetch('/metrics').then(response => response.status)") == 403
-    deployment.provider("setAccount", "eve", {"groups": ["sales", "engineering"]})
+    deployment.provider("setAccount", "eve", {"groups": ["sales", "support"]})
     page.get_by_role("button", name="Sign in again").click()
     expect_deep_link(page, "eve")
 
@@ -153,7 +161,7 @@ def test_user_without_a_caller_gets_access_by_joining_a_group_and_signing_in_aga
 def test_bypassing_the_proxy_grants_nothing(page, deployment):
     cookies = sign_in(page, "olga").context.cookies(SITE)
     headers = {"cookie": "; ".join(f"{cookie['name']}={cookie['value']}" for cookie in cookies)}
-    headers |= {"x-forwarded-email": "olga@example.org", "x-forwarded-groups": "engineering"}
+    headers |= {"x-forwarded-email": "olga@example.org", "x-forwarded-groups": "support"}
     for path in (f"{SERVICE}/GetQueues", "metrics"):
         assert direct_status(deployment, path, **headers) == 401
 
