@@ -237,7 +237,13 @@ class PlantedServer:
         self.call("SetLimit", limit={"name": "llm", "queues": ["costly"], "unit": "tokens", "amount": 10})
         self._submit("oversized", costs={"tokens": 10})
         self.call("SetLimit", limit={"name": "llm", "amount": 5})
-        self.subjects += [{"name": "api"}, {"name": "api", "key": "acme"}, {"name": "llm"}]
+        self._use_queue("runs")
+        self.call("SetLimit", limit={"name": "runs", "queues": ["runs"], "by": ["run"], "amount": 1})
+        run = self._secret("limitkey")
+        lease = self._start("first", run=run)
+        self._submit("second", run=run)
+        self.call("FailTask", **lease, retryAfter=LEASE_S, pauseLimits=["runs"])
+        self.subjects += [{"name": "runs"}, {"name": "api"}, {"name": "api", "key": "acme"}, {"name": "llm"}]
 
     def _schedule(self) -> None:
         for queue, name in [("reports", "nightly"), ("mail", "digest")]:

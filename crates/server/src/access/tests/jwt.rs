@@ -113,11 +113,6 @@ fn a_wrong_token_is_refused_with_its_reason() {
     for (change, why) in [
         (json!({"exp": now_s - 60}), "it has expired"),
         (json!({"nbf": now_s + 60}), "it is not valid yet"),
-        (json!({"nbf": 1e30}), "it is not valid yet"),
-        (
-            json!({"events": {"http://schemas.openid.net/event/backchannel-logout": {}}}),
-            "it is a logout token",
-        ),
         (
             json!({"nbf": "tomorrow"}),
             "the claims exp and nbf must be numbers",
@@ -332,5 +327,20 @@ fn critical_extensions_and_logout_tokens_are_rejected() {
             jsonwebtoken::crypto::sign(message.as_bytes(), &key, Algorithm::EdDSA).unwrap();
         let caller = authenticate_remote(&rules, Some(&format!("Bearer {message}.{signature}")));
         assert_eq!(caller.is_ok(), is_accepted, "{header}");
+    }
+}
+
+#[test]
+fn logout_event_and_distant_start_are_rejected() {
+    let file = file_with("", &[("c", r#"sub = "jane""#, "read")]);
+    let logout = json!({"events": {"http://schemas.openid.net/event/backchannel-logout": {}}});
+    for (claims, why) in [
+        (logout, "it is a logout token"),
+        (json!({"nbf": 1e30}), "it is not valid yet"),
+    ] {
+        assert_eq!(
+            authenticate(&file, &claims).unwrap_err(),
+            AccessDenied::BadJwt { why }
+        );
     }
 }

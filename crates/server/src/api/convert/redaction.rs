@@ -6,6 +6,7 @@
 use crate::proto::v1alpha1::{
     LimitUse, RunningTask, Schedule, ScheduleOutcome, SubmitTaskRequest, UncountedClaims,
 };
+use crate::store::keyed_limits::Limit;
 
 /// The only metadata entry that is a name, and not content.
 const FUNCTION_KEY: &str = "function";
@@ -20,6 +21,11 @@ pub fn running_task(task: &RunningTask) -> RunningTask {
         is_overdue: task.is_overdue,
         ..RunningTask::default()
     }
+}
+
+/// Whether a limit's keys are omitted. A run's name would let a caller who also has `submit` or `work` find its tasks.
+pub fn hides_keys(limit: &Limit) -> bool {
+    limit.kept.by.iter().any(|key| key == "run")
 }
 
 /// Omits the reason of a pause, which is a task's error if a worker has paused the key.

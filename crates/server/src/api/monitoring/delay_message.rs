@@ -139,19 +139,24 @@ impl Blockers {
     }
 
     /// Omits the limit's usage, which includes queues that the caller may not read.
-    fn throttled_by(&self) -> Option<LimitUse> {
+    fn throttled_by(&self, may_read: bool) -> Option<LimitUse> {
         let blocking = self.limits.first().filter(|_| self.is_throttled)?;
         let (paused_until, next_back) = match blocking.is_paused {
             true => (blocking.until_ns.unwrap_or(i64::MAX), 0),
             false => (0, blocking.until_ns.unwrap_or(0)),
         };
-        Some(LimitUse {
+        let usage = LimitUse {
             limit: blocking.limit.name.to_string(),
-            key: group_key::to_text(&blocking.key),
+            key: visible_key(blocking, may_read),
             first_uuid: blocking.first.to_string(),
             paused_until,
             next_back,
             ..LimitUse::default()
+        };
+        Some(if may_read {
+            usage
+        } else {
+            redaction::limit_use(usage)
         })
     }
 }
@@ -213,10 +218,7 @@ impl DelayContext<'_> {
             facts.join("; ")
         ));
         Delay {
-            throttled_by: match (self.may_read)(&queue.name) {
-                true => blockers.throttled_by(),
-                false => blockers.throttled_by().map(redaction::limit_use),
-            },
+            throttled_by: blockers.throttled_by((self.may_read)(&queue.name)),
             paused_limit_tasks: blockers.paused_limit_tasks,
             unintended_since_ns: blockers.unintended_since_ns,
             limits: blockers.limits,
@@ -399,9 +401,17 @@ fn describe_limits(queue: &QueueSummary) -> String {
     }
 }
 
+fn visible_key(blocking: &BlockingLimit, may_read: bool) -> String {
+    match may_read || !redaction::hides_keys(&blocking.limit) {
+        true => group_key::to_text(&blocking.key),
+        false => String::new(),
+    }
+}
+
 fn describe_blocking_limits(blocking: &[BlockingLimit], names_tasks: bool) -> String {
     let limits = blocking.iter().take(3).map(|blocking| {
-        let of = if blocking.key.is_empty() { "" } else { " for " };
+        let (name, key) = (&*blocking.limit.name, visible_key(blocking, names_tasks));
+        let of = if key.is_empty() { "" } else { " for " };
         let state = match blocking.oversized {
             Some(uuid) => format!(
                 "lower than the cost of {}: it can never fit, so raise the amount or cancel the task",
@@ -410,7 +420,6 @@ fn describe_blocking_limits(blocking: &[BlockingLimit], names_tasks: bool) -> St
             None if blocking.is_paused => "paused".to_owned(),
             None => "at capacity".to_owned(),
         };
-        let (name, key) = (&*blocking.limit.name, group_key::to_text(&blocking.key));
         format!("{name:?}{of}{key}, which is {state}")
     });
     let mut limits: Vec<String> = limits.collect();

@@ -77,9 +77,11 @@ pub async fn get(
             shown
                 .uncounted
                 .extend(claims.map(redaction::uncounted_claims));
-            shown
-                .uses
-                .extend(uses.into_iter().map(redaction::limit_use));
+            if !redaction::hides_keys(limit) {
+                shown
+                    .uses
+                    .extend(uses.into_iter().map(redaction::limit_use));
+            }
         }
         tokio::task::yield_now().await;
     }

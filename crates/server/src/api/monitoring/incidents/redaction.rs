@@ -4,7 +4,9 @@
 //! counts and queues.
 
 use super::stalls;
-use crate::api::convert::formatting::{escape_bidi, format_count, format_list, format_number};
+use crate::api::convert::formatting::{
+    escape_bidi, format_count, format_list, format_number, quote,
+};
 use crate::proto::v1alpha1::Incident;
 
 /// The kinds whose text and subject consist of numbers, names and operators' words, and never quote or identify a task.
@@ -53,8 +55,11 @@ fn is_same(a: &Incident, b: &Incident) -> bool {
 }
 
 fn redact(incident: Incident) -> Incident {
-    let has_no_content = KINDS_WITHOUT_CONTENT.contains(&&*incident.kind);
-    let keeps_subject = has_no_content || KINDS_ABOUT_WORKERS.contains(&&*incident.kind);
+    // A paused limit's text has its key, which may be the name of a run.
+    let is_paused_limit = incident.kind == "paused" && !incident.subject.is_empty();
+    let has_no_content = KINDS_WITHOUT_CONTENT.contains(&&*incident.kind) && !is_paused_limit;
+    let keeps_subject =
+        has_no_content || is_paused_limit || KINDS_ABOUT_WORKERS.contains(&&*incident.kind);
     let mut redacted = Incident {
         id: incident.id,
         kind: incident.kind,
@@ -92,6 +97,10 @@ fn describe(incident: &Incident) -> String {
             dead => format!("{tasks} failed in {queues}: {} died", format_number(dead)),
         },
         "dead" => format!("{tasks} {are} dead in {queues}"),
+        "paused" => format!(
+            "{tasks} in {queues} {are} blocked by the limit {}, which is paused",
+            quote(&incident.subject)
+        ),
         "late" => format!("{queues} is late: {}", stalls::format_waiting(count)),
         "full" if incident.until == 0 => format!("{queues} is full and has rejected {tasks}"),
         "full" => format!("{queues} was full and rejected {tasks}"),

@@ -285,10 +285,7 @@ impl WorkerStream {
                     self.check_receipts();
                     check.set(sleep(CHECK_INTERVAL));
                 }
-                () = &mut silence => {
-                    self.backend.permits.record_acceptance("Work", &self.origin, &self.known);
-                    silence.set(sleep(self.check_keepalive()));
-                }
+                () = &mut silence => silence.set(sleep(self.check_keepalive())),
             }
         }
     }
@@ -318,6 +315,10 @@ impl WorkerStream {
 
     /// Determines whether a keepalive response is due. Returns the time until the next check.
     fn check_keepalive(&mut self) -> Duration {
+        // A stream makes no further calls, but its worker is not locked out while it is open.
+        self.backend
+            .permits
+            .record_acceptance("Work", &self.origin, &self.known);
         let quiet = clock::monotonic().saturating_sub(self.spoke_at);
         self.is_silent = quiet >= KEEPALIVE_INTERVAL;
         KEEPALIVE_INTERVAL
