@@ -242,7 +242,7 @@ class PlantedServer:
         run = self._secret("limitkey")
         lease = self._start("first", run=run)
         self._submit("second", run=run)
-        self.call("FailTask", **lease, retryAfter=LEASE_S, pauseLimits=["runs"])
+        self.call("FailTask", **lease, retryAfter=LEASE_S, pauseLimits=["runs"], message="busy")
         self.subjects += [{"name": "runs"}, {"name": "api"}, {"name": "api", "key": "acme"}, {"name": "llm"}]
 
     def _schedule(self) -> None:

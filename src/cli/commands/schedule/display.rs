@@ -118,17 +118,9 @@ pub fn format_schedule(schedule: Option<&Schedule>) -> String {
     let Some(schedule) = schedule else {
         return String::new();
     };
-    let or = |text: &str, empty: &str| match text {
-        "" => empty.to_owned(),
-        text => escape_control(text),
-    };
     let at = |ns: i64| match ns {
         0 => "none".to_owned(),
         ns => format_timestamp(ns),
-    };
-    let no_uuid = match schedule.submitted {
-        0 => "none",
-        _ => "omitted",
     };
     let mut pairs = vec![
         ("name", escape_name(&schedule.name)),
@@ -141,7 +133,7 @@ pub fn format_schedule(schedule: Option<&Schedule>) -> String {
             "last_tick",
             at(schedule.last_tick) + manual_suffix(schedule),
         ),
-        ("last_task_uuid", or(&schedule.last_task_uuid, no_uuid)),
+        ("last_task_uuid", format_last_uuid(schedule)),
         ("submitted", schedule.submitted.to_string()),
         (
             "skipped",
@@ -190,6 +182,14 @@ pub fn format_schedule(schedule: Option<&Schedule>) -> String {
         text.push_str(&format_section("task", &format_template(task)));
     }
     text
+}
+
+fn format_last_uuid(schedule: &Schedule) -> String {
+    match (schedule.last_task_uuid.as_str(), schedule.submitted) {
+        ("", 0) => "none".to_owned(),
+        ("", _) => "omitted".to_owned(),
+        (uuid, _) => escape_control(uuid),
+    }
 }
 
 /// Formats a schedule of whose task the caller may see only the names.
