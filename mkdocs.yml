@@ -137,6 +137,7 @@ nav:
       - rules/workflows.md
       - rules/integrations.md
       - rules/permissions.md
+      - rules/connections.md
       - rules/incidents.md
       - rules/resources.md
       - rules/recovery.md
