@@ -24,7 +24,10 @@ _NOTES = {
     "WriteRecords": (["CANCEL", "WORK"], "The record `corndogs.canceled` requires {WORK}."),
     "ReadRecords": (["INSPECT"], "The records `corndogs.canceled` and `corndogs.bodies` require {WORK} or {READ}."),
     "FinishAttempt": (["WORK"], "Its tasks and records require the roles of the equivalent calls."),
-    "UpdateTasks": (["OPERATE", "WORK"], "If the filter selects exactly one uuid, {WORK} is sufficient, unless the task is moved or rescheduled."),
+    "UpdateTasks": (
+        ["OPERATE", "WORK"],
+        "If the filter selects exactly one uuid, {WORK} is sufficient, unless the task is moved or rescheduled.",
+    ),
 }
 # Calls whose checks are next to their handlers.
 _CHECKED_ELSEWHERE = {

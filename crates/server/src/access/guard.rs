@@ -92,6 +92,8 @@ impl AccessGuard {
     /// Starts to download the keys of issuers with `discover`. The directory must already belong to the node, because
     /// a restore takes any file in it for existing data.
     pub async fn start_discovery(&self, state_dir: &Path) {
+        // The alert's series also exists without an access file.
+        ::metrics::gauge!("corndogs_issuer_keys_stale").increment(0);
         let rules = self.rules.borrow().clone();
         start_discovery(&rules, self.state_dir.get_or_init(|| state_dir.to_owned())).await;
     }
