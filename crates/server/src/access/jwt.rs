@@ -129,15 +129,10 @@ fn find_claim<'a>(values: &'a Map<String, Value>, path: &str) -> Option<&'a Valu
     })
 }
 
-/// Whether a string looks like a JWT rather than a Corndogs token.
-pub fn is_jwt(text: &str) -> bool {
-    text.split('.').count() == 3
-}
-
-/// The JWT in an `authorization` header, if it has one.
+/// The token in an `authorization` header, if it looks like a JWT rather than a Corndogs token.
 pub fn from_header(authorization: &[u8]) -> Option<&str> {
     let token = std::str::from_utf8(token::parse_bearer(authorization)?).ok();
-    token.filter(|text| is_jwt(text))
+    token.filter(|text| text.split('.').count() == 3)
 }
 
 /// Verifies a token's signature, issuer, audience and validity period.

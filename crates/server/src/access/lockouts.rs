@@ -55,7 +55,7 @@ struct History {
 /// An address from which a caller submits, or from which it claims.
 struct Source {
     last_accepted: TaskCall,
-    /// An unknown credential with which the address has tried the same since then.
+    /// An unknown credential that the address has presented for the same kind of call since then.
     replacement: Option<(u64, Denials)>,
 }
 
@@ -169,7 +169,7 @@ impl Lockouts {
         let known = self.callers.iter_mut().find_map(|(name, history)| {
             let has_lasted = history.denials_of(call.credential.exact)?.add(call.at_ns);
             if call.credential.identity.is_some() {
-                // The JWT's renewal may come much later.
+                // Start tracking its subject now, because the renewed JWT may arrive after `REPLACEMENT_NS`.
                 history.replacement_denials(call);
             }
             Some(has_lasted.then(|| name.clone()))

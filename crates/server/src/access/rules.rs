@@ -27,7 +27,7 @@ pub struct AccessRules {
     /// Warnings about queue names that look like unsupported patterns. They are tolerated only in files that a server
     /// already uses.
     pub doubts: Vec<String>,
-    /// Warnings about entries without effect. A check rejects them, but a node starts with them, as it always has.
+    /// Warnings about entries without effect. `access check` rejects them, but a node accepts them for compatibility.
     pub ignored: Vec<String>,
 }
 
