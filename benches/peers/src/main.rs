@@ -89,6 +89,9 @@ struct Compare {
     /// Corndogs binary to start with new data for each measurement; repeatable
     #[arg(long, value_name = "NAME=PATH [SERVER ARGUMENTS]")]
     corndogs_bin: Vec<plan::Binary>,
+    /// Number of nodes to start for each --corndogs-bin: 1 or 3
+    #[arg(long, default_value_t = 1)]
+    nodes: usize,
     #[command(flatten)]
     ratios: Ratios,
     #[command(flatten)]
@@ -123,7 +126,12 @@ async fn main() -> Result<()> {
 }
 
 async fn run_compare(compare: Compare) -> Result<()> {
-    let trials = plan::trials(&compare.peers, &compare.corndogs, &compare.corndogs_bin)?;
+    let trials = plan::trials(
+        &compare.peers,
+        &compare.corndogs,
+        &compare.corndogs_bin,
+        compare.nodes,
+    )?;
     let options = compare.options;
     for repetition in 1..=compare.repetitions {
         for trial in &trials {

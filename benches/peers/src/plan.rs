@@ -5,7 +5,7 @@ use anyhow::{ensure, Context, Result};
 use std::str::FromStr;
 
 /// Where `start/corndogs.sh` listens.
-const STARTED_NODE: &str = "127.0.0.1:17080";
+const STARTED_NODES: [&str; 3] = ["127.0.0.1:17080", "127.0.0.1:17083", "127.0.0.1:17086"];
 
 /// A Corndogs binary, given as `NAME=PATH [SERVER ARGUMENTS]`.
 #[derive(Clone)]
@@ -36,8 +36,14 @@ pub struct Trial {
 }
 
 /// A name selects all trials of a peer, or the one with that label. No name selects all.
-pub fn trials(names: &[String], cluster: &[String], binaries: &[Binary]) -> Result<Vec<Trial>> {
-    let of = |target| trials_of(target, cluster, binaries);
+pub fn trials(
+    names: &[String],
+    cluster: &[String],
+    binaries: &[Binary],
+    nodes: usize,
+) -> Result<Vec<Trial>> {
+    ensure!(matches!(nodes, 1 | 3), "--nodes must be 1 or 3");
+    let of = |target| trials_of(target, cluster, binaries, nodes);
     if names.is_empty() {
         return Ok(peers::TARGETS.iter().flat_map(of).collect());
     }
@@ -55,7 +61,7 @@ pub fn trials(names: &[String], cluster: &[String], binaries: &[Binary]) -> Resu
     Ok(selected)
 }
 
-fn trials_of(target: &Target, cluster: &[String], binaries: &[Binary]) -> Vec<Trial> {
+fn trials_of(target: &Target, cluster: &[String], binaries: &[Binary], nodes: usize) -> Vec<Trial> {
     let peer = target.name;
     if let Some((script, variant)) = target.start {
         return vec![Trial {
@@ -74,8 +80,11 @@ fn trials_of(target: &Target, cluster: &[String], binaries: &[Binary]) -> Vec<Tr
     let started = binaries.iter().map(|binary| Trial {
         peer,
         label: format!("{peer}@{}", binary.name),
-        start: Some(("corndogs.sh", binary.command.clone())),
-        addrs: vec![STARTED_NODE.into()],
+        start: Some(("corndogs.sh", format!("{nodes} {}", binary.command))),
+        addrs: STARTED_NODES[..nodes]
+            .iter()
+            .map(|a| a.to_string())
+            .collect(),
     });
     running.into_iter().chain(started).collect()
 }
