@@ -68,7 +68,6 @@ class HeldTask:
     locally before the server can give the task to another worker.
     """
 
-    _lock = threading.Lock()
     has_recovery = has_order = has_strict_cancel = has_stages = False
     """Whether the server has the capability `step_recovery`."""
     open_waits: Sequence[str] = ()
@@ -107,6 +106,8 @@ class HeldTask:
     def __init__(
         self, message: pb.Task, policy: Callable[[Task], Policy], owner: Owner, until: float = math.inf
     ) -> None:
+        # A lock that all handler threads share can form a convoy, in which every task costs several context switches.
+        self._lock = threading.Lock()
         self.message = message
         self.task = wire.task(message)
         self.policy = policy(self.task)
