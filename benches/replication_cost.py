@@ -15,6 +15,7 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import time
 import urllib.request
 from collections import Counter, defaultdict
 from collections.abc import Iterator
@@ -74,6 +75,8 @@ def cluster(binary: str) -> Iterator[list[Node]]:
             nodes.append(Node(pid, f"127.0.0.1:{ports[n]}", ports[3 + n]))
         for node in nodes:
             wait_until_succeeds(binary, "task", "submit", "-q", "ready", "-a", node.address)
+        # The leader remembers for a second that a follower has had a caller.
+        time.sleep(1.1)
         yield sorted(nodes, key=lambda node: -node.metric("corndogs_entry_commands_count"))
 
 

@@ -5,8 +5,8 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use corndogs_log::{JobSender, Log, LogOptions, LogRecord, OnSynced, SegmentWriter, WriteStats};
@@ -81,6 +81,7 @@ pub struct LogStore {
     durable: Arc<watch::Sender<u64>>,
     synced: Arc<SyncMarker>,
     times: Arc<SyncTimes>,
+    sync_histogram: OnceLock<metrics::Histogram>,
     pub(super) dir: PathBuf,
     /// The directory's device and inode.
     place: Option<(u64, u64)>,
@@ -128,6 +129,7 @@ impl LogStore {
             durable: Arc::new(watch::Sender::new(last)),
             synced: Arc::new(SyncMarker::new(note, end)),
             times: Arc::default(),
+            sync_histogram: OnceLock::new(),
             dir: dir.to_owned(),
             place: directory_id(dir),
             purge_to: Arc::default(),
@@ -272,12 +274,14 @@ impl LogStore {
         let (durable, synced) = (self.durable.clone(), self.synced.clone());
         let (times, asked_at) = (self.times.clone(), clock::monotonic());
         let callback = AppendCallback(Some(callback));
+        let new_histogram = || metrics::histogram!("corndogs_log_fsync_seconds");
+        let histogram = self.sync_histogram.get_or_init(new_histogram).clone();
         Box::new(move |result| {
             let now = clock::monotonic();
             let took = now.saturating_sub(asked_at);
             times.record(now, took);
             io_throttle::LOG_SYNC_STATS.record(took);
-            metrics::histogram!("corndogs_log_fsync_seconds").record(took.as_secs_f64());
+            histogram.record(took.as_secs_f64());
             if result.is_ok() {
                 durable.send_replace(last_index);
                 synced.advance(end);

@@ -156,6 +156,7 @@ fn append_seeds() -> Vec<Vec<u8>> {
         cannot_commit: true,
         era: 9,
         log_outline: vec![log_id(0), log_id(6)],
+        omit_repeated_matches: true,
     };
     let first = peer::AppendRequest {
         prev_log_id: None,
@@ -180,6 +181,7 @@ fn append_seeds() -> Vec<Vec<u8>> {
             &peer::AppendResponse {
                 result,
                 conflict_hint,
+                has_no_waiters: true,
             },
         ));
     }

@@ -1,6 +1,7 @@
 //! The peer protocol: the messages between nodes, and their client and server.
 
 mod blobs;
+mod commit_notices;
 mod dialer;
 pub mod forward;
 pub mod gate;

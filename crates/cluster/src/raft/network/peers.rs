@@ -14,6 +14,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use uuid::Uuid;
 
+use super::commit_notices::FollowerCallers;
 use super::dialer::Dialer;
 use super::headers::CallHeaders;
 use crate::clock;
@@ -125,6 +126,7 @@ struct ReplicationStreams {
     opened: u64,
     /// Sending on this channel ends the open streams.
     restart: watch::Sender<()>,
+    callers: Arc<FollowerCallers>,
 }
 
 impl Peers {
@@ -345,6 +347,19 @@ impl Peers {
         let mut restart = streams.restart.subscribe();
         // An error means that the node has stopped, which ends the stream, too.
         async move { drop(restart.changed().await) }
+    }
+
+    /// What this node knows about the callers of a follower that it replicates to.
+    pub(super) fn callers_of(&self, follower: MemberId) -> Option<Arc<FollowerCallers>> {
+        let state = self.inner.state.lock();
+        Some(state.replication.get(&follower)?.callers.clone())
+    }
+
+    /// Records that a follower has sent a request for one of its callers.
+    pub(super) fn record_call_on(&self, follower: Option<MemberId>) {
+        if let Some(callers) = follower.and_then(|follower| self.callers_of(follower)) {
+            callers.record_call();
+        }
     }
 
     /// The number of replication streams that have been opened to a peer.

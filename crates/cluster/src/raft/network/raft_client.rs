@@ -16,6 +16,7 @@ use openraft::raft::{
 };
 use tonic::Status;
 
+use super::commit_notices::delay_unneeded;
 use super::peers::{ChannelPurpose, PeerClient, Peers, format_status, with_timeout};
 use super::wire;
 use super::withdrawal::Withdrawal;
@@ -152,6 +153,7 @@ fn malformed_error(error: &wire::MalformedMessage) -> RPCError<TypeConfig> {
 struct AckedIndex {
     had: Arc<AtomicU64>,
     committed: Arc<AtomicU64>,
+    matched: Arc<AtomicU64>,
 }
 
 impl AckedIndex {
@@ -159,6 +161,7 @@ impl AckedIndex {
         Self {
             had: peers.acked_index_counter(member),
             committed: Arc::default(),
+            matched: Arc::default(),
         }
     }
 
@@ -170,12 +173,20 @@ impl AckedIndex {
     fn record_commit(&self, log_id: Option<LogId>) {
         let index = log_id.map_or(0, |log_id| log_id.index);
         self.committed.fetch_max(index, Ordering::Relaxed);
+        self.advance();
     }
 
     /// Records the peer's response that its log matches up to `index`.
     fn record_match(&self, index: u64) {
+        self.matched.fetch_max(index, Ordering::Relaxed);
+        self.advance();
+    }
+
+    fn advance(&self) {
         let committed = self.committed.load(Ordering::Relaxed);
-        self.had.fetch_max(index.min(committed), Ordering::Relaxed);
+        let matched = self.matched.load(Ordering::Relaxed);
+        self.had
+            .fetch_max(matched.min(committed), Ordering::Relaxed);
     }
 }
 
@@ -248,23 +259,25 @@ impl RaftPeer {
             }
             let had = AckedIndex::new(&self.peers, self.target);
             let (clock, peers, sent) = (self.clock.clone(), self.peers.clone(), had.clone());
-            let mut had_index = had.index();
+            let (mut had_index, mut may_omit) = (had.index(), !self.sends_heartbeats);
+            let callers = self.peers.callers_of(self.target).unwrap_or_default();
             // A heartbeat names a previous entry only once the peer's log has matched.
             let has_matched = self.sends_heartbeats && first.prev_log_id.is_some();
             let mut log_to_outline = (!has_matched).then(|| self.log.clone());
-            let requests = futures::stream::iter([first])
-                .chain(requests)
-                .map(move |request| {
-                    sent.record_commit(request.leader_commit);
-                    let mut request = wire::encode_append_request(request, clock.read());
-                    request.had_index = std::mem::take(&mut had_index);
-                    if let Some(log) = log_to_outline.take() {
-                        request.log_outline = wire::encode_log_ids(&log.outline());
-                    }
-                    request.lacks_quorum = peers.leader_lacks_quorum();
-                    request.cannot_commit = peers.leader_cannot_commit();
-                    request
-                });
+            sent.record_commit(first.leader_commit);
+            let requests =
+                requests.inspect(move |request| sent.record_commit(request.leader_commit));
+            let requests = delay_unneeded(first, requests, callers.clone()).map(move |request| {
+                let mut request = wire::encode_append_request(request, clock.read());
+                request.had_index = std::mem::take(&mut had_index);
+                request.omit_repeated_matches = std::mem::take(&mut may_omit);
+                if let Some(log) = log_to_outline.take() {
+                    request.log_outline = wire::encode_log_ids(&log.outline());
+                }
+                request.lacks_quorum = peers.leader_lacks_quorum();
+                request.cannot_commit = peers.leader_cannot_commit();
+                request
+            });
             let withdrawal = self.withdrawal.clone();
             let requests =
                 requests.take_while(move |_| std::future::ready(!withdrawal.is_active()));
@@ -278,6 +291,7 @@ impl RaftPeer {
                 .into_inner();
             let answers = answers.map(move |answer| {
                 let answer = answer.map_err(|status| unreachable_error(&status))?;
+                callers.record_response(answer.has_no_waiters);
                 let result = wire::decode_append_response(answer)
                     .map_err(|error| malformed_error(&error))?;
                 if let Ok(Some(matched)) = &result {

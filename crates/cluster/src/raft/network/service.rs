@@ -12,6 +12,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
+use super::commit_notices::RepeatedMatches;
 use super::gate::{Gate, SameCluster};
 use super::handshake::{MembershipStatus, members_from_proto, members_to_proto};
 use super::headers::sender;
@@ -267,6 +268,8 @@ impl PeerService for PeerServer {
         let node = self.running_node(&request)?;
         let raft = node.raft.clone();
         let server = self.clone();
+        let mut repeats = RepeatedMatches::default();
+        let may_omit = repeats.may_be_omitted.clone();
         // A malformed message ends the stream, and the leader then opens a new one.
         let read = move |request: Result<peer::AppendRequest, Status>| {
             let request = request.ok()?;
@@ -281,6 +284,7 @@ impl PeerService for PeerServer {
                 return None;
             }
             server.record_leader_contact(node, &request);
+            may_omit.fetch_or(request.omit_repeated_matches, Ordering::Relaxed);
             if !request.entries.is_empty() && node.raft.log().is_full() {
                 // A failed log write would stop this node. The leader retries the entry, and its heartbeats are still
                 // accepted.
@@ -295,10 +299,17 @@ impl PeerService for PeerServer {
         let requests = request.into_inner().map(read);
         let requests = requests.take_while(|request| ready(request.is_some()));
         let requests = requests.filter_map(ready);
-        let answers = raft.openraft().stream_append(requests).map(|result| {
-            result
-                .map(wire::encode_append_response)
-                .map_err(|fatal| stopped_status(&fatal))
+        let answers = raft.openraft().stream_append(requests);
+        let answers = answers.filter_map(move |result| {
+            ready(match result {
+                Ok(result) => repeats.is_needed(&result).then(|| {
+                    Ok(peer::AppendResponse {
+                        has_no_waiters: !raft.store.may_have_waiters(),
+                        ..wire::encode_append_response(result)
+                    })
+                }),
+                Err(fatal) => Some(Err(stopped_status(&fatal))),
+            })
         });
         Ok(Response::new(Box::pin(answers)))
     }
@@ -388,6 +399,7 @@ impl PeerService for PeerServer {
                     refusals.reject(origin.batch, BatchFailure::NotMember);
                     continue;
                 }
+                raft.peers.record_call_on(from);
                 host.propose_forwarded(ForwardedBatch {
                     origin,
                     commands: request.commands,
@@ -442,7 +454,9 @@ impl PeerService for PeerServer {
         request: Request<peer::ReadIndexRequest>,
     ) -> Result<Response<peer::ReadIndexResponse>, Status> {
         use peer::read_index_response::Result as Answer;
-        let (result, log_id) = match self.running_node(&request)?.host.read_index().await {
+        let node = self.running_node(&request)?;
+        self.peers.record_call_on(sender(request.metadata()));
+        let (result, log_id) = match node.host.read_index().await {
             Ok(read) => (Answer::Index(read.index()), read.log_id()),
             Err(why) => (Answer::Refusal(why), None),
         };

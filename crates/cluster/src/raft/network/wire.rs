@@ -62,6 +62,7 @@ pub fn encode_append_request(
         cannot_commit: false,
         era: reading.era,
         log_outline: Vec::new(),
+        omit_repeated_matches: false,
     }
 }
 
@@ -151,6 +152,7 @@ pub fn encode_append_response(result: AppendResult<TypeConfig>) -> peer::AppendR
     peer::AppendResponse {
         result: Some(result),
         conflict_hint,
+        has_no_waiters: false,
     }
 }
 

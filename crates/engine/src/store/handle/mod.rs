@@ -128,6 +128,12 @@ impl Store {
         self.inner.state.lock()
     }
 
+    /// False if no call or worker stream waits for a change of the state. Never waits for the lock.
+    pub fn may_have_waiters(&self) -> bool {
+        let state = self.inner.state.try_lock();
+        state.is_none_or(|mut state| state.has_waiters())
+    }
+
     /// Starts a checkpoint if one is due. Cheap; call it after each log entry.
     pub fn freeze_if_due(&self) -> bool {
         self.inner.freeze_if_due()

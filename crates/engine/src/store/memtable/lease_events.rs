@@ -93,6 +93,17 @@ impl WatchedSessions {
         self.sessions.contains_key(canonical_name(session))
     }
 
+    /// Whether a stream on this node watches any session. Removes ended streams as it searches.
+    pub fn has_any(&mut self) -> bool {
+        while let Some(first) = self.sessions.first_entry() {
+            if !first.get().news.is_closed() {
+                return true;
+            }
+            first.remove();
+        }
+        false
+    }
+
     /// Sends the events for a live task that was changed, added or removed.
     pub fn notify(&self, before: Option<&Arc<Task>>, after: Option<&Arc<Task>>) {
         if self.sessions.is_empty() {

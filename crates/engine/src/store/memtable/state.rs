@@ -281,6 +281,15 @@ impl StoreState {
         self.run_ends.subscribe(run.into())
     }
 
+    /// Whether a call or a worker stream waits for a change of this state.
+    pub(in crate::store) fn has_waiters(&mut self) -> bool {
+        self.watched.has_any()
+            || self.awaited.has_any()
+            || self.ends.has_any()
+            || self.task_changes.has_any()
+            || self.run_ends.has_any()
+    }
+
     /// Whether anything changed since the last freeze.
     pub(in crate::store) fn is_dirty(&self) -> bool {
         self.header() != &self.frozen_header

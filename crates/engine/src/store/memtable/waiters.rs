@@ -41,6 +41,17 @@ impl<K: Ord> Waiters<K> {
         self.keys.contains_key(key)
     }
 
+    /// Whether any key has a waiter. Removes abandoned keys as it searches, so the amortized cost is constant.
+    pub fn has_any(&mut self) -> bool {
+        while let Some(first) = self.keys.first_entry() {
+            if !first.get().is_closed() {
+                return true;
+            }
+            first.remove();
+        }
+        false
+    }
+
     /// Wakes all waiters of a key.
     pub fn notify<Q: Ord + ?Sized>(&mut self, key: &Q)
     where
@@ -113,5 +124,16 @@ mod tests {
         }
         assert!(awaited.keys.len() <= 2 * (kept.len() + 1));
         assert!(kept.iter().all(|wait| wait.0.has_changed().is_ok()));
+    }
+
+    #[test]
+    fn abandoned_and_notified_keys_do_not_count_as_waiters() {
+        let mut awaited = Waiters::<Name>::default();
+        drop(awaited.subscribe("a".into()));
+        let _waiter = awaited.subscribe("b".into());
+        assert!(awaited.has_any());
+        drop(awaited.subscribe("c".into()));
+        awaited.notify("b");
+        assert!(!awaited.has_any());
     }
 }
