@@ -75,9 +75,10 @@ def cluster(binary: str) -> Iterator[list[Node]]:
             nodes.append(Node(pid, f"127.0.0.1:{ports[n]}", ports[3 + n]))
         for node in nodes:
             wait_until_succeeds(binary, "task", "submit", "-q", "ready", "-a", node.address)
-        # The leader remembers for a second that a follower has had a caller.
+        nodes.sort(key=lambda node: -node.metric("corndogs_entry_commands_count"))
+        # The leader remembers for a second that a follower has had a caller, which includes these scrapes.
         time.sleep(1.1)
-        yield sorted(nodes, key=lambda node: -node.metric("corndogs_entry_commands_count"))
+        yield nodes
 
 
 def run_load(command: list[str], leader: Node) -> tuple[float, float, float]:
@@ -141,8 +142,8 @@ def main() -> None:
     load = [next(iter(binaries.values())), "bench", options.mode, "--over", options.over, "--seconds", options.seconds]
     results: dict[tuple[str, str], list[Measurements]] = defaultdict(list)
     for clients in options.clients.split(","):
-        for _ in range(options.rounds):
-            for name, binary in binaries.items():
+        for number in range(options.rounds):
+            for name, binary in list(binaries.items())[:: -1 if number % 2 else 1]:
                 results[clients, name].append(measure(binary, [*load, "--backlog", clients, "--workers", clients, "-o", "json"]))
     print_table(results)
 

@@ -126,7 +126,7 @@ async fn main() -> Result<()> {
 }
 
 async fn run_compare(compare: Compare) -> Result<()> {
-    let trials = plan::trials(
+    let mut trials = plan::trials(
         &compare.peers,
         &compare.corndogs,
         &compare.corndogs_bin,
@@ -148,6 +148,8 @@ async fn run_compare(compare: Compare) -> Result<()> {
                 eprintln!("{label}: {error:#}");
             }
         }
+        // A trial's position in the round can change its rate by a tenth.
+        trials.reverse();
     }
     print_report(&[options.out], &compare.ratios.baseline)
 }
