@@ -1,6 +1,6 @@
 //! A follower loses acknowledged entries at the end of its log, and returns far behind the leader.
 //!
-//! The follower is killed after it has acknowledged an entry and before it learns of the commit, so no node can detect the loss.
+//! The follower is killed after it has acknowledged an entry and before the leader has committed it, so no node can detect the loss.
 //! When it returns, it rejects the first of several pipelined requests with a conflict, and the leader must resend the entries.
 //!
 //! This fault runs alone, after all others: a restart or an election would end a stall before the liveness check reports it.
@@ -96,6 +96,10 @@ impl TailLoss {
             Self::Waiting { .. } => {
                 if let Some(victim) = find_victim() {
                     nemesis.crash(sim, victim.member.id(), false, now_ms);
+                    // On an open stream, the leader would soon note that the follower had a committed entry.
+                    for node in running_nodes() {
+                        node.peers().restart_replication(victim.member);
+                    }
                     let until_ms = now_ms + MAX_DOWNTIME_MS;
                     *self = Self::Down { victim, until_ms };
                 }
@@ -132,7 +136,7 @@ impl TailLoss {
             .map(|node| node.peers().acked_index(victim.member));
         let first_lost = known.fold(victim.applied, u64::max) + 1;
         if first_lost > victim.acknowledged {
-            return Self::skipped("the follower had learned of the commit");
+            return Self::skipped("the entry was already committed");
         }
         let dir = with_world(|world| world.nodes[&id].dir.clone());
         match truncate_log(&dir, first_lost) {
@@ -186,7 +190,7 @@ pub async fn write_entries() {
     }
 }
 
-/// A follower that has acknowledged an entry and does not know yet that it is committed.
+/// A follower that has acknowledged an entry that the leader has not committed yet.
 fn find_victim() -> Option<Victim> {
     let nodes = running_nodes();
     let leader = nodes.iter().find(|node| node.is_ready_leader())?;

@@ -3,9 +3,9 @@
 //! openraft sends one after every commit, which doubles the messages of an entry. Two rules remove them where they serve
 //! nobody. Raft's safety depends on neither message: a commit may be reported at any later time.
 //!
-//! - A follower that has no callers stores each entry immediately, but learns of commits only at intervals. It then
-//!   applies many entries together, which also costs less. A read on that follower does not wait for the interval,
-//!   because its ReadIndex causes a heartbeat, which carries the commit index.
+//! - While entries arrive steadily, a follower that has no callers stores each one immediately, but learns of commits
+//!   only at intervals. It then applies many entries together, which also costs less. A read on that follower normally
+//!   doesn't wait for the interval, because its ReadIndex causes a heartbeat, which carries the commit index.
 //! - A follower does not respond to a notice if the response would repeat its previous one.
 
 use std::pin::Pin;
@@ -18,11 +18,14 @@ use futures::{Stream, StreamExt};
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::time::{Sleep, sleep};
 
-use crate::clock;
 use crate::raft::types::{LogId, TypeConfig};
+use crate::{clock, simulation};
 
 /// The longest delay of a notice.
 const MAX_DELAY: Duration = Duration::from_millis(10);
+/// Notices are delayed only after this many consecutive intervals with several entries. Delaying occasional ones would
+/// save nothing, and warnings that use a follower's local state would miss the most recent change.
+const BUSY_INTERVALS: u32 = 5;
 /// How long a follower gets its notices immediately after it has forwarded commands or asked for a ReadIndex.
 const CALL_MEMORY: Duration = Duration::from_secs(1);
 
@@ -55,15 +58,31 @@ impl FollowerCallers {
     }
 }
 
-/// The commit index of one stream, as far as the leader has reported it.
+/// Decides when one stream reports commits. Time passes in intervals of [`MAX_DELAY`].
 #[derive(Default)]
-struct ReportedCommit {
+struct CommitReporter {
     reported: Option<LogId>,
     /// The notice of a later commit.
     withheld: Option<Request>,
+    /// The requests with entries in the current interval, while the follower had no callers.
+    appends: u32,
+    busy_intervals: u32,
 }
 
-impl ReportedCommit {
+impl CommitReporter {
+    /// Returns the part of a request that is sent now.
+    fn pass(&mut self, request: Request, callers: &FollowerCallers) -> Option<Request> {
+        if !callers.is_empty() {
+            return Some(self.report(request));
+        }
+        self.appends += u32::from(!request.entries.is_empty());
+        // Simulations have too little traffic to test the delay otherwise.
+        match self.busy_intervals >= BUSY_INTERVALS || simulation::is_enabled() {
+            true => self.withhold(request),
+            false => Some(self.report(request)),
+        }
+    }
+
     fn report(&mut self, request: Request) -> Request {
         (self.reported, self.withheld) = (request.leader_commit, None);
         request
@@ -82,33 +101,41 @@ impl ReportedCommit {
         last.map(|_| request)
     }
 
-    fn release(&mut self) -> Option<Request> {
+    /// Returns the notice that was withheld during the interval.
+    fn end_interval(&mut self) -> Option<Request> {
+        self.busy_intervals = match std::mem::take(&mut self.appends) {
+            0 | 1 => 0,
+            _ => self.busy_intervals.saturating_add(1),
+        };
         self.withheld.take().map(|notice| self.report(notice))
+    }
+
+    fn needs_timer(&self) -> bool {
+        self.withheld.is_some() || self.appends > 0 || self.busy_intervals > 0
     }
 }
 
-/// The leader's side: reports commits to a follower without callers only once per [`MAX_DELAY`]. Entries are not delayed.
+/// The leader's side: reports steady commits to a follower without callers only once per [`MAX_DELAY`]. Entries are not
+/// delayed.
 pub(super) fn delay_unneeded(
     first: Request,
     rest: impl Stream<Item = Request> + Unpin,
     callers: Arc<FollowerCallers>,
 ) -> impl Stream<Item = Request> + Unpin {
-    let (mut rest, mut commit) = (rest.fuse(), ReportedCommit::default());
+    let (mut rest, mut reporter) = (rest.fuse(), CommitReporter::default());
     // openraft waits for the response to a stream's first request, even if it has no entries.
-    let first = futures::stream::iter([commit.report(first)]);
+    let first = futures::stream::iter([reporter.report(first)]);
     let mut timer: Option<Pin<Box<Sleep>>> = None;
     first.chain(futures::stream::poll_fn(move |cx| {
         loop {
-            if commit.withheld.is_some() && timer.is_none() {
+            if timer.is_none() && reporter.needs_timer() {
                 timer = Some(Box::pin(sleep(MAX_DELAY)));
             }
-            let expired = timer.take_if(|timer| timer.as_mut().poll(cx).is_ready());
-            let next = match expired {
-                Some(_) => commit.release(),
+            let next = match timer.take_if(|timer| timer.as_mut().poll(cx).is_ready()) {
+                Some(_) => reporter.end_interval(),
                 None => match ready!(rest.poll_next_unpin(cx)) {
-                    Some(request) if callers.is_empty() => commit.withhold(request),
-                    Some(request) => Some(commit.report(request)),
-                    None => return Poll::Ready(commit.release()),
+                    Some(request) => reporter.pass(request, &callers),
+                    None => return Poll::Ready(reporter.end_interval()),
                 },
             };
             if next.is_some() {
@@ -136,9 +163,9 @@ impl RepeatedMatches {
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
     use openraft::raft::AppendError;
     use tokio::sync::mpsc;
+    use tokio::time::timeout;
     use tokio_stream::wrappers::UnboundedReceiverStream;
 
     use super::*;
@@ -174,98 +201,121 @@ mod tests {
         }
     }
 
-    /// The input, and the commit index and number of entries of each request that the follower gets.
-    fn stream_to(
-        callers: &Arc<FollowerCallers>,
-    ) -> (
-        mpsc::UnboundedSender<Request>,
-        impl Stream<Item = (u64, usize)> + Unpin + use<>,
-    ) {
-        let (input, requests) = mpsc::unbounded_channel();
-        let mut sent = delay_unneeded(
-            notice(0),
-            UnboundedReceiverStream::new(requests),
-            callers.clone(),
-        );
-        assert!(
-            sent.next().now_or_never().is_some(),
-            "the first request is delayed"
-        );
-        let summary = |sent: Request| (sent.leader_commit.unwrap().index, sent.entries.len());
-        (input, sent.map(summary))
+    /// A request's previous entry, its number of entries, and its commit index.
+    type Summary = (u64, usize, u64);
+
+    fn summary(request: Request) -> Summary {
+        let index = |id: Option<LogId>| id.unwrap().index;
+        (
+            index(request.prev_log_id),
+            request.entries.len(),
+            index(request.leader_commit),
+        )
     }
 
-    fn no_callers() -> Arc<FollowerCallers> {
-        let callers = Arc::<FollowerCallers>::default();
+    /// Appends and commits the entry with this index, and returns what the follower gets.
+    fn commit(
+        reporter: &mut CommitReporter,
+        callers: &FollowerCallers,
+        index: u64,
+    ) -> Vec<Summary> {
+        let requests = [entry_after(index - 1), notice(index)].into_iter();
+        requests
+            .filter_map(|request| reporter.pass(request, callers))
+            .map(summary)
+            .collect()
+    }
+
+    /// Has reported 100 commits, ten per interval.
+    fn busy_reporter(callers: &FollowerCallers) -> CommitReporter {
+        let mut reporter = CommitReporter::default();
+        for index in 1..=100 {
+            commit(&mut reporter, callers, index);
+            if index % 10 == 0 {
+                reporter.end_interval();
+            }
+        }
+        reporter
+    }
+
+    fn no_callers() -> FollowerCallers {
+        let callers = FollowerCallers::default();
         callers.record_response(true);
         callers
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn follower_without_callers_gets_entries_immediately_and_their_commits_together() {
-        let (input, mut sent) = stream_to(&no_callers());
-        for committed in 0..3 {
-            input.send(entry_after(committed)).unwrap();
-            input.send(notice(committed + 1)).unwrap();
-            assert_eq!(sent.next().now_or_never(), Some(Some((0, 1))));
-            assert_eq!(sent.next().now_or_never(), None);
-        }
-        assert_eq!(sent.next().await, Some((3, 0)));
-        let later = tokio::time::timeout(MAX_DELAY * 3, sent.next()).await;
-        assert!(later.is_err(), "{later:?}");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn steady_entries_do_not_postpone_the_commit() {
-        let (input, mut sent) = stream_to(&no_callers());
-        for committed in 0..100 {
-            input.send(entry_after(committed)).unwrap();
-            let (reported, _) = sent
-                .by_ref()
-                .filter(|sent| std::future::ready(sent.1 > 0))
-                .next()
-                .await
-                .unwrap();
-            assert!(committed - reported <= 12, "{reported} of {committed}");
-            tokio::time::advance(MAX_DELAY / 10).await;
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn first_call_on_a_follower_ends_the_delay() {
+    #[test]
+    fn busy_follower_without_callers_gets_entries_immediately_and_their_commits_together() {
         let callers = no_callers();
-        let (input, mut sent) = stream_to(&callers);
-        input.send(notice(1)).unwrap();
-        assert_eq!(sent.next().now_or_never(), None);
-        callers.record_call();
-        input.send(entry_after(1)).unwrap();
-        assert_eq!(sent.next().now_or_never(), Some(Some((1, 1))));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn last_commit_arrives_after_the_delay_or_before_the_stream_ends() {
-        let (input, mut sent) = stream_to(&no_callers());
-        for committed in [1, 3] {
-            input.send(notice(committed)).unwrap();
-            input.send(notice(committed + 1)).unwrap();
-            let next = tokio::time::timeout(MAX_DELAY * 2, sent.next()).await;
-            assert_eq!(next, Ok(Some((committed + 1, 0))));
+        let mut reporter = busy_reporter(&callers);
+        for index in 101..=103 {
+            assert_eq!(
+                commit(&mut reporter, &callers, index),
+                [(index - 1, 1, 100)]
+            );
         }
-        input.send(notice(5)).unwrap();
-        drop(input);
-        assert_eq!(sent.collect::<Vec<_>>().now_or_never(), Some(vec![(5, 0)]));
+        assert_eq!(reporter.end_interval().map(summary), Some((103, 0, 103)));
+        assert_eq!(reporter.end_interval().map(summary), None);
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn follower_with_callers_or_of_an_earlier_version_gets_each_commit_immediately() {
+    #[test]
+    fn commit_that_came_with_an_entry_is_reported_after_that_entry() {
+        let callers = no_callers();
+        let mut reporter = busy_reporter(&callers);
+        commit(&mut reporter, &callers, 101);
+        assert_eq!(
+            reporter.pass(entry_after(101), &callers).map(summary),
+            Some((101, 1, 100))
+        );
+        assert_eq!(reporter.end_interval().map(summary), Some((102, 0, 101)));
+    }
+
+    #[test]
+    fn commits_after_a_pause_are_reported_immediately() {
+        let callers = no_callers();
+        let mut reporter = busy_reporter(&callers);
+        reporter.end_interval();
+        assert!(!reporter.needs_timer());
+        for index in 101..=110 {
+            let expected = [(index - 1, 1, index - 1), (index, 0, index)];
+            assert_eq!(commit(&mut reporter, &callers, index), expected);
+        }
+    }
+
+    #[test]
+    fn follower_with_callers_or_of_an_earlier_version_gets_each_commit_immediately() {
         let (calling, waiting) = (no_callers(), no_callers());
         calling.record_call();
         waiting.record_response(false);
-        for callers in [calling, waiting, Arc::default()] {
-            let (input, mut sent) = stream_to(&callers);
-            input.send(notice(1)).unwrap();
-            assert_eq!(sent.next().now_or_never(), Some(Some((1, 0))));
+        for callers in [calling, waiting, FollowerCallers::default()] {
+            let mut reporter = busy_reporter(&no_callers());
+            commit(&mut reporter, &no_callers(), 101);
+            assert_eq!(
+                commit(&mut reporter, &callers, 102),
+                [(101, 1, 101), (102, 0, 102)]
+            );
         }
+    }
+
+    #[tokio::test]
+    async fn withheld_commit_arrives_without_a_further_request() {
+        let (input, rest) = mpsc::unbounded_channel();
+        let rest = UnboundedReceiverStream::new(rest);
+        let mut sent = delay_unneeded(notice(0), rest, Arc::new(no_callers())).map(summary);
+        let mut index = 0;
+        // Append until an entry arrives without the previous commit, which shows that the delay has begun.
+        let test = async {
+            loop {
+                input.send(entry_after(index)).unwrap();
+                let mut entries = sent.by_ref().filter(|sent| std::future::ready(sent.1 > 0));
+                if entries.next().await.unwrap().2 < index {
+                    return sent.next().await;
+                }
+                index += 1;
+            }
+        };
+        let last = timeout(Duration::from_secs(60), test).await;
+        assert_eq!(last, Ok(Some((index + 1, 0, index))));
     }
 
     #[test]

@@ -281,7 +281,7 @@ impl StoreState {
         self.run_ends.subscribe(run.into())
     }
 
-    /// Whether a call or a worker stream waits for a change of this state.
+    /// Whether a call or a worker stream waits for a change of this state. Only a background task waits for declines.
     pub(in crate::store) fn has_waiters(&mut self) -> bool {
         self.watched.has_any()
             || self.awaited.has_any()
