@@ -132,7 +132,7 @@ pytest_part() {
         part "$1" run_pytest "${pytest_options[@]}" -m "not slow" "$2"
     else
         prerequisite "Packages" tests/install.sh "$venv" --full
-        prerequisite "Build" build --bin corndogs --example contract --example ledger_stage
+        prerequisite "Build" build --bin corndogs --example contract --example ledger_stage --example pipeline
         part "$1" python_tests "$2"
     fi
 }
