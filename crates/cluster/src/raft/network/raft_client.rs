@@ -365,3 +365,27 @@ impl RaftPeer {
         wire::decode_vote_response(answer).map_err(|error| malformed_error(&error))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::types::Vote;
+
+    #[test]
+    fn entry_counts_as_acknowledged_once_it_is_both_matched_and_committed() {
+        let leader = Vote::new_committed(1, MemberId::founder(1)).leader_id;
+        let peers = Peers::new(1, std::collections::BTreeMap::new(), None);
+        let acked = AckedIndex::new(&peers, MemberId::founder(2));
+
+        acked.record_match(7);
+        assert_eq!(acked.index(), 0);
+        // The follower does not respond to a commit notice, so no further match follows.
+        acked.record_commit(Some(LogId::new(leader, 7)));
+        assert_eq!(acked.index(), 7);
+
+        acked.record_commit(Some(LogId::new(leader, 9)));
+        assert_eq!(acked.index(), 7);
+        acked.record_match(8);
+        assert_eq!(peers.acked_index(MemberId::founder(2)), 8);
+    }
+}
