@@ -26,6 +26,8 @@ pub struct Entry {
     pub lingering: Vec<Part>,
     /// Whether the next few attempts could disprove the incident, so that it is not stored yet.
     pub is_tentative: bool,
+    /// When the problem was last known to be absent, or 0. That may be between two checks which both saw it. Not stored.
+    pub absent_ns: i64,
 }
 
 /// The tasks of an incident that have one cause.

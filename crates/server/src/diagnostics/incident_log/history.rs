@@ -87,8 +87,15 @@ impl IncidentLog {
                     true => old.id == new.id,
                     false => old.state.key == new.state.key,
                 };
-            if let Some(at) = open.iter().position(is_same) {
-                continue_from(&mut new, open.swap_remove(at));
+            let has_paused = |old: &Entry| old.since < new.absent_ns && new.absent_ns <= now_ns;
+            // After a pause, a reported incident is resolved. Another starts anew, so that they don't flood the history.
+            let continues = |old: &Entry| is_same(old) && !(has_paused(old) && old.awaits_notice());
+            if let Some(at) = open.iter().position(continues) {
+                let mut old = open.swap_remove(at);
+                if has_paused(&old) {
+                    (old.since, old.state.serious_since_ns) = (new.absent_ns, 0);
+                }
+                continue_from(&mut new, old);
             } else if !new.is_open()
                 && self.entries.iter().any(|old| {
                     old.state.key == new.state.key

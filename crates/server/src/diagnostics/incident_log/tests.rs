@@ -99,6 +99,32 @@ fn flapping_incident_causes_four_messages() {
     assert_eq!(leader.observe(40, &[]), [Resolved]);
 }
 
+/// A schedule that has submitted a task half a minute before the next round, and has skipped a tick since.
+fn skipping_after_submit(leader: &Leader) -> [Entry; 1] {
+    let mut one = entry("skipped", "mail", 1);
+    one.absent_ns = leader.now_ns() + MINUTE_NS / 2;
+    one.since = one.absent_ns;
+    [one]
+}
+
+#[test]
+fn problem_that_pauses_between_all_checks_is_not_reported() {
+    let mut leader = Leader::default();
+    for _ in 0..20 {
+        assert_eq!(leader.observe(1, &skipping_after_submit(&leader)), []);
+    }
+    let entries = leader.log().entries;
+    assert!(matches!(&entries[..], [one] if one.is_minor), "{entries:?}");
+}
+
+#[test]
+fn reported_problem_is_resolved_by_a_pause_that_no_check_sees() {
+    let mut leader = Leader::default();
+    assert_eq!(leader.observe(7, &skipping_after_submit(&leader)), [Opened]);
+    let messages = (0..20).flat_map(|_| leader.observe(1, &skipping_after_submit(&leader)));
+    assert_eq!(messages.collect::<Vec<_>>(), [Resolved]);
+}
+
 #[test]
 fn flood_is_bounded_and_leaves_room_for_other_kinds() {
     let (mut leader, mut messages) = (Leader::default(), 0);

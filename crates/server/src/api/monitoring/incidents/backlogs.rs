@@ -230,18 +230,18 @@ pub fn add_largest_groups(backend: &Backend, incidents: &mut [Entry]) -> Result<
 
 /// Adds incidents for full queues and for schedules that skipped ticks. A full queue's backlog, and the ticks that are
 /// skipped because it is full, are merged into its incident.
-pub fn add_full_queues(incidents: &mut Vec<Entry>, full: Vec<Episode>, mut skipped: Vec<Incident>) {
+pub fn add_full_queues(incidents: &mut Vec<Entry>, full: Vec<Episode>, mut skipped: Vec<Entry>) {
     for episode in full {
         let mut one = Entry::from(stalls::full_queue_incident(&episode));
         one.state.episodes.push(episode);
         let goes_on = one.until == 0;
-        let is_ours = |other: &Incident| goes_on && other.until == 0 && other.queues == one.queues;
+        let is_ours = |other: &Entry| goes_on && other.until == 0 && other.queues == one.queues;
         let late = incidents
             .iter()
             .position(|other| other.kind == "late" && is_ours(other));
         let late = late.map(|at| incidents.remove(at));
         let (lost, others) = skipped.into_iter().partition(is_ours);
-        let lost: Vec<Incident> = lost;
+        let lost: Vec<Entry> = lost;
         skipped = others;
         if let Some(late) = late {
             let why = late.text.split_once(": ").map_or("", |(_, why)| why);
@@ -259,5 +259,5 @@ pub fn add_full_queues(incidents: &mut Vec<Entry>, full: Vec<Episode>, mut skipp
         }
         incidents.push(one);
     }
-    incidents.extend(skipped.into_iter().map(Entry::from));
+    incidents.extend(skipped);
 }

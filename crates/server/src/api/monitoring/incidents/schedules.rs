@@ -1,6 +1,7 @@
 //! Incidents of schedules.
 
 use crate::api::convert::formatting::format_count;
+use crate::diagnostics::incident_log::Entry;
 use crate::proto::durable::{Schedule, ScheduledTask};
 use crate::proto::v1alpha1::Incident;
 use crate::queue::{schedule, schedule_outcomes};
@@ -61,13 +62,16 @@ pub fn failed(view: &dyn View) -> Result<Vec<Incident>, StoreError> {
 }
 
 /// The active schedules that skipped their last tick, or one after `since_ns`.
-pub fn skipping(view: &dyn View, since_ns: i64) -> Result<Vec<Incident>, StoreError> {
+pub fn skipping(view: &dyn View, since_ns: i64) -> Result<Vec<Entry>, StoreError> {
     let mut found = Vec::new();
     for (name, value) in view.documents().of_kind(reserved::SCHEDULES) {
         let schedule = schedule::decode(value)?;
         let is_skipping = schedule.last_skipped_ns > schedule.last_ns;
         if !schedule.is_paused && (is_skipping || schedule.last_skipped_ns > since_ns) {
-            found.push(skipped_schedule_incident(name, &schedule));
+            found.push(Entry {
+                absent_ns: if is_skipping { schedule.last_ns } else { 0 },
+                ..skipped_schedule_incident(name, &schedule).into()
+            });
         }
     }
     Ok(found)
