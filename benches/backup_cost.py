@@ -24,7 +24,7 @@ from pathlib import Path
 
 # The first module puts the second on the path.
 from large_queues import Caller, submit
-from servers import BINARY, Server, environment, metric
+from servers import BINARY, Server, environment
 
 INTERVAL_S = 300
 PAYLOAD_BYTES = 128
@@ -82,7 +82,9 @@ def under_load(server: Server, work: Callable[[], None], minimum_s: float) -> Wi
 def cpu_s(server: Server) -> float:
     """The CPU time of the node, and of all commands that have exited."""
     times = os.times()
-    return metric(server.http_port, "process_cpu_seconds_total") + times.children_user + times.children_system
+    # The node's own metric counts only whole seconds.
+    user, system = Path(f"/proc/{server.process.pid}/stat").read_text().rpartition(")")[2].split()[11:13]
+    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK") + times.children_user + times.children_system
 
 
 def idle_backup_cpu_s(server: Server) -> float:
