@@ -87,12 +87,12 @@ impl IncidentLog {
                     true => old.id == new.id,
                     false => old.state.key == new.state.key,
                 };
-            let has_paused = |old: &Entry| old.since < new.absent_ns && new.absent_ns <= now_ns;
-            // After a pause, a reported incident is resolved. Another starts anew, so that they don't flood the history.
-            let continues = |old: &Entry| is_same(old) && !(has_paused(old) && old.awaits_notice());
+            let had_gap = |old: &Entry| old.since < new.absent_ns && new.absent_ns <= now_ns;
+            // A gap resolves a reported incident. An unreported one is reused, so that gaps do not fill the history.
+            let continues = |old: &Entry| is_same(old) && !(had_gap(old) && old.awaits_notice());
             if let Some(at) = open.iter().position(continues) {
                 let mut old = open.swap_remove(at);
-                if has_paused(&old) {
+                if had_gap(&old) {
                     (old.since, old.state.serious_since_ns) = (new.absent_ns, 0);
                 }
                 continue_from(&mut new, old);

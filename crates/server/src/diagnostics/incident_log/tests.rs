@@ -108,7 +108,7 @@ fn skipping_after_submit(leader: &Leader) -> [Entry; 1] {
 }
 
 #[test]
-fn problem_that_pauses_between_all_checks_is_not_reported() {
+fn problem_with_a_gap_between_all_checks_is_not_reported() {
     let mut leader = Leader::default();
     for _ in 0..20 {
         assert_eq!(leader.observe(1, &skipping_after_submit(&leader)), []);
@@ -118,7 +118,7 @@ fn problem_that_pauses_between_all_checks_is_not_reported() {
 }
 
 #[test]
-fn reported_problem_is_resolved_by_a_pause_that_no_check_sees() {
+fn reported_problem_is_resolved_by_a_gap_that_no_check_sees() {
     let mut leader = Leader::default();
     assert_eq!(leader.observe(7, &skipping_after_submit(&leader)), [Opened]);
     let messages = (0..20).flat_map(|_| leader.observe(1, &skipping_after_submit(&leader)));
