@@ -68,17 +68,14 @@ pub fn skipping(view: &dyn View, since_ns: i64) -> Result<Vec<Entry>, StoreError
         let schedule = schedule::decode(value)?;
         let is_skipping = schedule.last_skipped_ns > schedule.last_ns;
         if !schedule.is_paused && (is_skipping || schedule.last_skipped_ns > since_ns) {
-            found.push(Entry {
-                absent_ns: if is_skipping { schedule.last_ns } else { 0 },
-                ..skipped_schedule_incident(name, &schedule).into()
-            });
+            found.push(skipped_schedule_incident(name, &schedule));
         }
     }
     Ok(found)
 }
 
 /// The incident for a schedule that skips its ticks.
-fn skipped_schedule_incident(name: &str, schedule: &Schedule) -> Incident {
+fn skipped_schedule_incident(name: &str, schedule: &Schedule) -> Entry {
     let queue = schedule.task.as_ref().map(|task| task.queue.clone());
     let is_over = schedule.last_ns > schedule.last_skipped_ns;
     let reason = &schedule.skip_reason;
@@ -89,7 +86,7 @@ fn skipped_schedule_incident(name: &str, schedule: &Schedule) -> Incident {
             format_count(skipped, "skipped tick")
         ),
     };
-    Incident {
+    let incident = Incident {
         kind: "skipped".to_owned(),
         text: match is_over {
             true => format!("schedule {name} skipped one or more ticks: {reason}{sum}"),
@@ -106,5 +103,38 @@ fn skipped_schedule_incident(name: &str, schedule: &Schedule) -> Incident {
         queues: queue.into_iter().collect(),
         subject: name.to_owned(),
         ..Incident::default()
+    };
+    Entry {
+        absent_ns: if is_over { 0 } else { schedule.last_ns },
+        ..incident.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::diagnostics::incident_log::IncidentLog;
+
+    const MINUTE_NS: i64 = 60_000_000_000;
+
+    /// The start of the open incident after ten checks, a minute apart, each just after a skipped tick.
+    fn start_of_incident(last_submit_ns: impl Fn(i64) -> i64) -> i64 {
+        let mut log = IncidentLog::default();
+        for now_ns in (2..12).map(|minute| minute * MINUTE_NS) {
+            let schedule = Schedule {
+                last_ns: last_submit_ns(now_ns),
+                last_skipped_ns: now_ns - 1,
+                ..Schedule::default()
+            };
+            let observed = vec![skipped_schedule_incident("sync", &schedule)];
+            log.update(observed, |_| true, now_ns);
+        }
+        log.entries.iter().find(|one| one.is_open()).unwrap().since
+    }
+
+    #[test]
+    fn skipping_is_counted_from_the_latest_submit() {
+        assert_eq!(start_of_incident(|_| MINUTE_NS), MINUTE_NS);
+        assert_eq!(start_of_incident(|now_ns| now_ns - 2), 11 * MINUTE_NS - 2);
     }
 }
