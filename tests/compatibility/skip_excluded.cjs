@@ -1,4 +1,4 @@
-// Preloaded to skip the excluded tests: Node.js 20 has no --test-skip-pattern.
+// Preloaded to skip the excluded tests. --test-skip-pattern would omit them from the report, which must show that each exclusion matches.
 
 const { basename } = require("node:path");
 const tests = require("node:test");

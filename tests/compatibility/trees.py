@@ -190,7 +190,7 @@ class Release:
         """Puts programs into today's package, where `corndogs-client` resolves to that package."""
         self.mixed.build_typescript()
         bundles = self.mixed.root / TYPESCRIPT / directory
-        options = ["--bundle", "--platform=node", "--target=node20", "--format=esm", "--tsconfig-raw={}"]
+        options = ["--bundle", "--platform=node", "--target=node26", "--format=esm", "--tsconfig-raw={}"]
         options += ["--external:corndogs-client", "--external:esbuild", "--log-level=warning", f"--outdir={bundles}"]
         output("node_modules/.bin/esbuild", sources, *options, cwd=self.tree.root / TYPESCRIPT)
         return bundles

@@ -11,6 +11,9 @@ runs:
         rm -rf /unused-sdks/*/*
         apt-get update && apt-get install -y --no-install-recommends python3-venv iproute2 zstd
         rustup component add clippy rustfmt
+    - uses: actions/setup-node@v6
+      with:
+        node-version: 26
     - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none

@@ -91,7 +91,7 @@ export async function cancelByKey(
   cancel: (uuid: string) => Promise<boolean>,
   { signal }: CallOptions,
 ): Promise<boolean> {
-  for (let tried: string | undefined; ; ) {
+  for (let tried: string | undefined; ;) {
     const { uuid } = await callVersion6<FoundStep>(caller, "GetStep", { ...address, name: "cancel" }, { signal });
     if (!uuid || uuid === tried) return false;
     if (await cancel(uuid)) return true;

@@ -6,7 +6,7 @@ import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "no
 import { buildSync } from "esbuild";
 
 const STAMP = "build/built";
-const FOR_NODE = { bundle: true, platform: "node", target: "node20", tsconfigRaw: {}, logLevel: "warning" };
+const FOR_NODE = { bundle: true, platform: "node", target: "node26", tsconfigRaw: {}, logLevel: "warning" };
 
 function fingerprint() {
   const folders = ["src", "test", "tools"].flatMap((top) =>
@@ -23,7 +23,7 @@ function compile(folder, ...options) {
 
 function buildPackage() {
   compile("dist/esm");
-  compile("dist/cjs", "--module", "commonjs", "--moduleResolution", "node10");
+  compile("dist/cjs", "--module", "commonjs", "--moduleResolution", "bundler");
   writeFileSync("dist/cjs/package.json", '{ "type": "commonjs", "sideEffects": false }\n');
   writeFileSync("dist/esm/package.json", '{ "type": "module", "sideEffects": false }\n');
   const define = { VERSION: JSON.stringify(JSON.parse(readFileSync("package.json", "utf8")).version) };

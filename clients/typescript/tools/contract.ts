@@ -223,7 +223,7 @@ const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
   work: ({ s, first_s = s, mode }, job) => work([job], job.task.failedAttempts ? s : first_s, mode),
   block: () => void Atomics.wait(go, 0, 0),
   spin: ({ s }) => {
-    for (const end = performance.now() + s * 1000; performance.now() < end; );
+    for (const end = performance.now() + s * 1000; performance.now() < end;);
   },
   wait: (_, job) => wait(job, false),
   stay: (_, job) => wait(job, true),

@@ -100,7 +100,7 @@ export class HandlerRun {
 
   /** Keeps the lease, or the keys that the server holds instead, until the handler has ended. */
   async follow(onLost: () => void): Promise<void> {
-    for (let giveUpAt = Infinity; !this.#endedAt && now() < giveUpAt; ) {
+    for (let giveUpAt = Infinity; !this.#endedAt && now() < giveUpAt;) {
       this.#wakeUp = new Latch();
       const shortened = this.#shortened;
       const holdMs = shortened ? EXIT_HOLD_S * 1000 : this.#leaseMs;

@@ -32,7 +32,7 @@ class PooledSocket {
     this.#idle = idle;
     socket.setNoDelay(true).setTimeout(IDLE_MS);
     socket.on("timeout", () => this.#pending || this.#close());
-    socket.on("data", (chunk) => this.#read(chunk));
+    socket.on("data", (chunk: Buffer) => this.#read(chunk));
     socket.on("error", (error) => this.#close(error)).on("close", () => this.#close());
     socket.on("end", () => {
       const response = this.#pending?.reader.end();
