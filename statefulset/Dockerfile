@@ -1,7 +1,7 @@
 # syntax=docker/dockerfile:1
 # Only the static server, for amd64 and arm64: docker build -f statefulset/Dockerfile -t corndogs .
 # The build always runs on the builder's own architecture: zig compiles and links C for both.
-FROM --platform=$BUILDPLATFORM rust:1.95-bookworm AS build
+FROM --platform=$BUILDPLATFORM rust:1.100-bookworm AS build
 SHELL ["/bin/bash", "-euo", "pipefail", "-c"]
 # hadolint ignore=DL3008
 RUN apt-get update && apt-get install --no-install-recommends -y python3-venv && rm -rf /var/lib/apt/lists/*

@@ -108,11 +108,11 @@ manual() {
 
 # Checks only Rust code: linking, and the C code of mimalloc, need Apple's SDK. The workflow's macOS job covers those.
 macos() {
-    local triple=aarch64-apple-darwin tools=$target/macos
+    local triple=aarch64-apple-darwin tools=$target/macos version
     if [ ! -d "$(rustc --print target-libdir --target $triple)" ]; then
-        command -v micromamba >/dev/null || { echo "error: first run: rustup target add $triple" >&2 && return 1; }
-        # The compiler and the library must have the same version.
-        [ -d "$tools/rust" ] || micromamba create --quiet --yes --prefix "$tools/rust" -c conda-forge rust=1.94.0 "rust-std-$triple=1.94.0"
+        version=$(rust_version Cargo.toml)
+        [ -d "$tools/rust" ] || micromamba create --quiet --yes --prefix "$tools/rust" -c conda-forge "rust=$version" "rust-std-$triple=$version" ||
+            { echo "error: first run: rustup target add $triple" >&2 && return 1; }
         PATH=$tools/rust/bin:$PATH
     fi
     CC_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
@@ -124,13 +124,17 @@ oldest-rust() {
     check_with_rust_version clients/rust/Cargo.toml -p corndogs-client --features tls
 }
 
+rust_version() {
+    sed -n 's/^rust-version = "\(.*\)"/\1/p' "$1"
+}
+
 # check_with_rust_version MANIFEST CARGO_OPTION…
 check_with_rust_version() (
     local version tools=$target/oldest-rust
-    version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$1")
+    version=$(rust_version "$1")
     if RUSTUP_AUTO_INSTALL=0 rustup run "$version" rustc --version 2>/dev/null; then
         export RUSTUP_TOOLCHAIN=$version
-    else
+    elif [[ $(rustc --version) != "rustc $version."* ]]; then
         command -v micromamba >/dev/null || { echo "error: first run: rustup toolchain install $version" >&2 && return 1; }
         [ -d "$tools/$version" ] || micromamba create --quiet --yes --prefix "$tools/$version" -c conda-forge "rust=$version"
         PATH=$tools/$version/bin:$PATH

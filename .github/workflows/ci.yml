@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 90
     # The tests install Debian packages, and need root for namespaces and mounts.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
       volumes: ["/usr/local/lib/android:/unused-sdks/android", "/usr/share/dotnet:/unused-sdks/dotnet"]
     env:

@@ -16,7 +16,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 240
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
       volumes: ["/usr/local/lib/android:/unused-sdks/android", "/usr/share/dotnet:/unused-sdks/dotnet"]
     env:
@@ -51,4 +51,5 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v6
+      - run: rustup update stable
       - run: ./tests/run.sh

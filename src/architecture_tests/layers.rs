@@ -48,7 +48,14 @@ const RESTRICTED_NAMES: [(&str, &[&str]); 31] = [
     ),
     // Used only in tests, because earlier versions use this crate.
     ("raft_log", &["crates/log/src/legacy_log"]),
-    ("ring", &["crates/net/src/tls", "crates/push/src/signature"]),
+    (
+        "ring",
+        &[
+            "crates/net/src/tls",
+            "crates/push/src/signature",
+            "crates/server/src/access/signatures",
+        ],
+    ),
     ("rustls", &["crates/net/src/tls"]),
     ("sled", &["crates/engine/src/store"]),
     ("tokio_postgres", &["crates/postgres"]),

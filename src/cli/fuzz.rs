@@ -17,7 +17,10 @@ const YEAR_2000_NS: i64 = 946_684_800_000_000_000;
 
 fuzz_target!(
     /// Lines of requests, values of flags, and tasks to be shown.
-    cli_input, 50_000, seeds, run
+    cli_input,
+    50_000,
+    seeds,
+    run
 );
 
 fn run(bytes: &[u8]) {
@@ -121,7 +124,10 @@ fn seeds() -> Vec<Vec<u8>> {
 
 fuzz_target!(
     /// The text of a settings file.
-    settings_file, 2_000, settings_seeds, run_settings
+    settings_file,
+    2_000,
+    settings_seeds,
+    run_settings
 );
 
 fn run_settings(bytes: &[u8]) {

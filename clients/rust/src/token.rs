@@ -90,8 +90,8 @@ fn read_bearer_token(path: &Path) -> Result<MetadataValue<Ascii>, String> {
 /// Decodes a file as UTF-8, or as UTF-16, which Windows may use to save it.
 fn decode_text(bytes: Vec<u8>) -> Result<String, String> {
     let wide = |read: fn([u8; 2]) -> u16| {
-        let pairs = bytes.chunks_exact(2);
-        let units: Vec<u16> = pairs.map(|pair| read([pair[0], pair[1]])).collect();
+        let (pairs, _) = bytes.as_chunks();
+        let units: Vec<u16> = pairs.iter().copied().map(read).collect();
         String::from_utf16(&units).map_err(|error| error.to_string())
     };
     match bytes[..] {

@@ -19,11 +19,17 @@ use crate::{Log, LogOptions};
 
 fuzz_target!(
     /// A log of several files, some of them corrupt, written by this version or an earlier one.
-    log_directory, 4000, seeds, run
+    log_directory,
+    4000,
+    seeds,
+    run
 );
 fuzz_target!(
     /// A record of the log.
-    stored_record, 100_000, record_seeds, run_record
+    stored_record,
+    100_000,
+    record_seeds,
+    run_record
 );
 
 /// A log's contents, as it was read.

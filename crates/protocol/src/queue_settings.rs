@@ -23,8 +23,8 @@ macro_rules! scalars {
             gate: Gate { since: $since },
             request: Field { get: |m| m.$name.map(Number::widen), set: |m, value| m.$name = value.map(Number::narrow) },
             command: Field { get: |m| m.$stored.map(Number::widen), set: |m, value| m.$stored = value.map(Number::narrow) },
-            stored: Field { get: |m| m.$stored.widen(), set: |m, value| m.$stored = Number::narrow(value) },
-            response: Field { get: |m| m.$name.widen(), set: |m, value| m.$name = Number::narrow(value) },
+            stored: Field { get: |m| Number::widen(m.$stored), set: |m, value| m.$stored = Number::narrow(value) },
+            response: Field { get: |m| Number::widen(m.$name), set: |m, value| m.$name = Number::narrow(value) },
         }),+];
     };
 }

@@ -39,7 +39,7 @@ pub async fn inject(scene: &mut FaultContext<'_>) -> Result<(), RunError> {
     for place in &places {
         probes.push(scene.session(format!("{queue}.node-{}", place.node), &[*place], 0)?);
     }
-    let restarted = Some(scene.victim()?).filter(|_| ids.len() >= 3);
+    let restarted = (ids.len() >= 3).then_some(scene.victim()?);
     let fills = clients.iter_mut().map(|one| fill(one, &queue));
     run_phase(scene, "filled", restarted, fills).await?;
     let drains = clients.iter_mut().map(|one| drain(one, &queue));

@@ -104,7 +104,7 @@ impl Stage<'_> {
         metadata.insert("corndogs-prefetch", prefetch.into());
         let worker = Worker::open_with_metadata(&self.api, headers, first).await;
         let mut worker = worker.unwrap();
-        for id in 1.. {
+        for id in 1..i64::MAX {
             let has_task = |worker: &Worker| !worker.tasks.is_empty();
             worker.receive_until("a task", has_task).await;
             let act = Some(Act::Update(move_on(&worker.tasks.remove(0))));

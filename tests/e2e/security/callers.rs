@@ -9,7 +9,6 @@ use corndogs::proto::cluster::cluster_service_client::ClusterServiceClient;
 use corndogs::proto::cluster::{AuditRecord, AuditRequest, BackupRequest, WhoAmIRequest};
 use corndogs::proto::v1alpha1::*;
 use futures::future::select_all;
-use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde_json::json;
 use tonic::Code;
@@ -79,11 +78,11 @@ async fn a_stream_ends_before_its_jwt_does() {
     let shown = |audience: &str, expires_in_s: i64| {
         let now_s = i64::try_from(now_ns() / 1_000_000_000).unwrap();
         let claims = json!({"iss": "https://issuer", "aud": audience, "sub": "worker", "exp": now_s + expires_in_s});
-        let header = Header {
-            kid: Some("a".into()),
-            ..Header::new(Algorithm::EdDSA)
-        };
-        encode(&header, &claims, &EncodingKey::from_ed_der(key.as_ref())).unwrap()
+        let message = [json!({"alg": "EdDSA", "kid": "a"}), claims]
+            .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
+            .join(".");
+        let signature = URL_SAFE_NO_PAD.encode(public.sign(message.as_bytes()));
+        format!("{message}.{signature}")
     };
     let mut client = api.client.clone();
     for (audience, expires_in_s, word) in [("other", 600, "audience"), ("corndogs", -60, "expired")]

@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import functools
 import http.client
 import http.server
 import json
@@ -14,7 +15,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import trustme
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import padding, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
+from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 from issuers import DOCUMENT, KEYS, Issuer, Key, encode
 from polling import until
 from servers import BINARY, PATIENCE, Cluster, Server, environment, metric
@@ -75,6 +77,40 @@ def test_rsa_modulus_with_a_leading_zero_in_padded_standard_base64(start, issuer
     message = encode(b'{"alg": "RS256"}') + "." + issuer.token().split(".")[1]
     signature = key.sign(message.encode(), padding.PKCS1v15(), hashes.SHA256())
     assert status(start(issuer.access_file(tmp_path)), f"{message}.{encode(signature)}") == 200
+
+
+def rsa_signers():
+    key = rsa.generate_private_key(65537, 2048)
+    jwk = {"kty": "RSA", "n": encode(key.public_key().public_numbers().n.to_bytes(256, "big")), "e": "AQAB"}
+    for bits, digest in [(256, hashes.SHA256()), (384, hashes.SHA384()), (512, hashes.SHA512())]:
+        for name, scheme in [("RS", padding.PKCS1v15()), ("PS", padding.PSS(padding.MGF1(digest), bits // 8))]:
+            yield f"{name}{bits}", jwk, functools.partial(key.sign, padding=scheme, algorithm=digest)
+
+
+def ec_signer(bits, curve, digest):
+    key, size = ec.generate_private_key(curve), bits // 8
+    point = key.public_key().public_numbers()
+    jwk = {"kty": "EC", "crv": f"P-{bits}", "x": encode(point.x.to_bytes(size, "big")), "y": encode(point.y.to_bytes(size, "big"))}
+
+    def sign(message):
+        return b"".join(part.to_bytes(size, "big") for part in decode_dss_signature(key.sign(message, ec.ECDSA(digest))))
+
+    return f"ES{bits}", jwk, sign
+
+
+def test_each_algorithm_accepts_only_its_own_signature(start, issuer, tmp_path):
+    signers = [*rsa_signers(), ec_signer(256, ec.SECP256R1(), hashes.SHA256()), ec_signer(384, ec.SECP384R1(), hashes.SHA384())]
+    signers.append(("EdDSA", issuer.keys[0].public(), issuer.keys[0].private.sign))
+    issuer.responses[KEYS] = (200, {}, {"keys": [jwk for _, jwk, _ in signers]})
+    server, claims = start(issuer.access_file(tmp_path)), issuer.token().split(".")[1]
+    names = [name for name, _, _ in signers]
+
+    def is_accepted(name, sign):
+        message = encode(json.dumps({"alg": name}).encode()) + "." + claims
+        return status(server, f"{message}.{encode(sign(message.encode()))}") == 200
+
+    assert [name for name, _, sign in signers if is_accepted(name, sign)] == names
+    assert [(name, own) for name in [*names, "HS256"] for own, _, sign in signers if name != own and is_accepted(name, sign)] == []
 
 
 def endless(handler):

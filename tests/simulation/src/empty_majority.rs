@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use corndogs_server::server::data_dir::is_initialized;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use turmoil::Sim;
 

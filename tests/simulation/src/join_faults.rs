@@ -2,7 +2,7 @@
 
 use corndogs_cluster::raft::member_id::MemberId;
 use corndogs_server::server::data_dir::read_identity;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use turmoil::Sim;
 

@@ -9,7 +9,7 @@ use corndogs_cluster::raft::GroupStatus;
 use corndogs_protocol::proto::cluster::cluster_service_client::ClusterServiceClient;
 use corndogs_protocol::proto::cluster::{ChangeRequest, change_request::Change};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use turmoil::Sim;
 
 use crate::client::channel;

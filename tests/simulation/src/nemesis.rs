@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use corndogs_clock::simulation;
 use corndogs_cluster::node::health::Health;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use turmoil::Sim;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use corndogs_protocol::proto::cluster::cluster_service_client::ClusterServiceClient;
 use corndogs_protocol::proto::cluster::{ChangeRequest, Replace, change_request::Change};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::client::channel;

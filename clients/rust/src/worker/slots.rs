@@ -195,7 +195,7 @@ impl Slots {
         sleep(CLEAN_UP_TIMEOUT + ABORT_DELAY).await;
         let Some(begun) = batch.iter().find(|task| task.run.began.get().is_some()) else {
             // Other handlers block all threads, so no further task could start either.
-            return pending().await;
+            pending::<!>().await
         };
 
         let uuid = begun.job.task.uuid;

@@ -28,10 +28,10 @@ fn decode_utf16_if_marked(bytes: Vec<u8>) -> Vec<u8> {
         [0xfe, 0xff, ..] => false,
         _ => return bytes,
     };
-    let units = bytes.chunks_exact(2).skip(1).map(|pair| match pair {
-        [first, second] if is_little => u16::from_le_bytes([*first, *second]),
-        [first, second] => u16::from_be_bytes([*first, *second]),
-        _ => 0,
+    let (pairs, _) = bytes.as_chunks();
+    let units = pairs.iter().skip(1).map(|pair| match is_little {
+        true => u16::from_le_bytes(*pair),
+        false => u16::from_be_bytes(*pair),
     });
     let text: Result<String, _> = char::decode_utf16(units).collect();
     text.map_or(bytes, String::into_bytes)

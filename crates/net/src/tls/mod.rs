@@ -36,5 +36,5 @@ pub use x509::{is_valid_for_host, subject_alt_names};
 /// Installs the same crypto provider for libraries that open their own TLS connections.
 pub fn install_default_provider() {
     // Only the first call has an effect.
-    _ = rustls::crypto::ring::default_provider().install_default();
+    _ = crypto_provider().as_ref().clone().install_default();
 }

@@ -13,6 +13,10 @@ use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use crate::reload::{BYTE_ORDER_MARK, FileError, NamedFile};
 
 /// The crypto provider of all TLS connections.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but it is the only crypto library; see deny.toml"
+)]
 pub fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

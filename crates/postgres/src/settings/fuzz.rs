@@ -9,7 +9,10 @@ use super::{DatabaseConfig, connection_string, password_file, service_file};
 
 fuzz_target!(
     /// Each input is read in all three formats, and used as a password.
-    postgres_settings, 3_000, seeds, run
+    postgres_settings,
+    3_000,
+    seeds,
+    run
 );
 
 fn run(bytes: &[u8]) {

@@ -120,7 +120,7 @@ impl CallerUsage {
         };
         let last = self
             .claims
-            .fetch_update(Relaxed, Relaxed, |last| Some(counted(last)));
+            .try_update(Relaxed, Relaxed, |last| Some(counted(last)));
         let count = counted(last.unwrap_or_default()) as u32;
         match count <= limits.claims_per_s {
             true => Ok(()),

@@ -11,7 +11,10 @@ use corndogs_fuzzing::fuzz_target;
 
 fuzz_target!(
     /// The value of the `authorization` metadata, a zero byte, and then the file.
-    access_file, 20_000, seeds, run
+    access_file,
+    20_000,
+    seeds,
+    run
 );
 
 fn run(bytes: &[u8]) {

@@ -150,7 +150,6 @@ pub fn verify<'a>(
     let issuer = issuer.ok_or_else(|| denied("its issuer is not listed in the access file"))?;
     let mut rules = Validation::new(header.alg);
     rules.leeway = CLOCK_SKEW_S;
-    rules.validate_nbf = true;
     rules.set_issuer(&[&issuer.name]);
     rules.set_audience(&issuer.audiences);
     rules.set_required_spec_claims(&["exp", "iss", "aud"]);
@@ -233,7 +232,7 @@ fn unverified_part(token: &str, index: usize) -> Option<Value> {
     serde_json::from_slice(&part).ok()
 }
 
-/// Also checks that the timestamps are numbers, because the library treats a non-numeric one as absent.
+/// Also checks `nbf`, because the library would reject a negative one, such as the zero time of Go.
 fn to_claims(values: Map<String, Value>) -> Result<Claims, AccessDenied> {
     let time = |claim: &str| values.get(claim).map(Value::as_f64);
     let (Some(Some(expires_s)), None | Some(Some(_))) = (time("exp"), time("nbf")) else {
@@ -241,10 +240,9 @@ fn to_claims(values: Map<String, Value>) -> Result<Claims, AccessDenied> {
         return Err(AccessDenied::BadJwt { why });
     };
     let now_s = clock::wall_ns() as f64 / 1e9;
-    // The library also ignores a timestamp that doesn't fit an integer.
     if time("nbf")
         .flatten()
-        .is_some_and(|starts_s| starts_s > now_s + CLOCK_SKEW_S as f64 + 1.0)
+        .is_some_and(|starts_s| starts_s > now_s + CLOCK_SKEW_S as f64)
     {
         return Err(AccessDenied::BadJwt {
             why: "it is not valid yet",
@@ -269,7 +267,6 @@ fn to_claims(values: Map<String, Value>) -> Result<Claims, AccessDenied> {
 fn rejection_reason(error: &ErrorKind) -> Option<&'static str> {
     Some(match error {
         ErrorKind::ExpiredSignature => "it has expired",
-        ErrorKind::ImmatureSignature => "it is not valid yet",
         ErrorKind::InvalidAudience => "its audience (aud) does not match",
         ErrorKind::MissingRequiredClaim(_) => "it must have the claims exp, iss and aud",
         ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm => return None,

@@ -7,6 +7,7 @@ use jsonwebtoken::{Algorithm, DecodingKey, Header};
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::signatures;
 use crate::reload::BYTE_ORDER_MARK;
 
 /// An issuer's public keys.
@@ -70,6 +71,7 @@ impl IssuerKey {
         let encrypts = jwk.common.public_key_use == Some(PublicKeyUse::Encryption);
         let algorithm = value.get("alg").and_then(Value::as_str);
         let algorithm = algorithm.map(str::parse).transpose().ok()?;
+        signatures::install_provider();
         let key = DecodingKey::from_jwk(&jwk).ok()?;
         (!is_secret && !encrypts).then_some(Self {
             id: jwk.common.key_id,

@@ -20,6 +20,7 @@ pub mod lockouts;
 mod roles;
 mod rules;
 pub mod rules_file;
+mod signatures;
 #[cfg(test)]
 mod tests;
 pub mod token;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::civil::DateTime;
 use jiff::fmt::rfc2822;
 use jiff::tz::TimeZone;
-use jiff::{Span, SpanRelativeTo, Timestamp, Zoned};
+use jiff::{Span, SpanRelativeTo, Timestamp, ZonedDateTime};
 
 /// The longest duration: a longer one could overflow a count of nanoseconds.
 const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
@@ -123,7 +123,9 @@ pub fn parse_timestamp(
         return Ok(exact(at_ns));
     }
     if let Some(time) = parse_civil(text) {
-        let time = time.to_zoned(TimeZone::UTC).map_err(|_| too_far())?;
+        let time = time
+            .to_zoned_datetime(TimeZone::UTC)
+            .map_err(|_| too_far())?;
         return Ok(ParsedTimestamp {
             at_ns: i64::try_from(time.timestamp().as_nanosecond()).map_err(|_| too_far())?,
             has_no_zone: true,
@@ -146,7 +148,7 @@ pub fn parse_timestamp(
 pub fn format_in_system_zone(at_ns: i64) -> Option<String> {
     let here = Timestamp::from_nanosecond(at_ns.into())
         .ok()?
-        .to_zoned(TimeZone::system());
+        .to_zoned_datetime(TimeZone::system());
     (!here.offset().is_zero()).then(|| here.strftime("%Y-%m-%d %H:%M:%S %Z").to_string())
 }
 
@@ -161,7 +163,7 @@ fn parse_fractional_seconds(text: &str) -> Option<i64> {
 }
 
 fn parse_zoned(text: &str) -> Option<Timestamp> {
-    let zoned = || text.parse::<Zoned>().ok();
+    let zoned = || text.parse::<ZonedDateTime>().ok();
     // The parser would treat a zone name that the standard doesn't define as UTC.
     let last = text.rsplit(' ').next().unwrap_or_default();
     let is_known = !last.starts_with(|c: char| c.is_ascii_alphabetic())
@@ -350,7 +352,7 @@ mod tests {
             let number = parse_timestamp(&at_ns.to_string(), 0, RelativeDirection::Past).map(|moment| moment.at_ns);
             prop_assert_eq!(number.ok(), match infer_timestamp_unit(at_ns) {
                 Some((_, unit_ns)) => Some(at_ns * unit_ns),
-                None => Some(at_ns).filter(|_| !(1..EARLIEST_NS).contains(&at_ns)),
+                None => (!(1..EARLIEST_NS).contains(&at_ns)).then_some(at_ns),
             });
             let length = Duration::from_secs(seconds);
             prop_assert_eq!(parse_duration(&format!("{length:?}")).ok(), Some(length));

@@ -154,8 +154,7 @@ impl Plan {
         let check = async |declared: &Schedule| {
             let old = current.get(&declared.name);
             // An earlier cluster could not tell the new schedule from an application's.
-            let new =
-                Some(declared).filter(|_| !version::SCHEDULE_SOURCES.is_in(self.cluster_version));
+            let new = (!version::SCHEDULE_SOURCES.is_in(self.cluster_version)).then_some(declared);
             if let Some(app) = old.into_iter().chain(new).find_map(synchronizing_app) {
                 let app = escape_name(app);
                 return Ok(Err(format!(

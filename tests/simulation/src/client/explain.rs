@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use corndogs_protocol::proto::v1alpha1::*;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Caller, Client, MAX_TRIES, report_violation};
 use crate::world::with_world;

@@ -1,7 +1,7 @@
 //! The client's calls for the checks in `history::keyed_limits`.
 
 use corndogs_protocol::proto::v1alpha1::*;
-use rand::Rng;
+use rand::RngExt;
 
 use super::history::keyed_limits::{
     AmountChange, DRAIN_TIMEOUT_MS, LIMIT_SPECS, LimitSpec, MAX_COST, ORG, QUEUES, RELEASE_WAIT_MS,

@@ -7,7 +7,7 @@ use corndogs_protocol::proto::v1alpha1::corndogs_service_client::CorndogsService
 use corndogs_protocol::proto::v1alpha1::*;
 use hyper_util::rt::TokioIo;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Request, Status};
 use tower::service_fn;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use corndogs_protocol::proto::v1alpha1::work_act::Act;
 use corndogs_protocol::proto::v1alpha1::*;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};

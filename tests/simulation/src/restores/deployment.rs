@@ -14,7 +14,7 @@ use corndogs_server::config::Config;
 use corndogs_server::server::data_dir::RestoreFiles;
 use corndogs_server::server::{ReconcileOptions, reconcile};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use turmoil::{Builder, Sim};
 use uuid::Uuid;
 

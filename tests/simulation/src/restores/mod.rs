@@ -10,7 +10,7 @@ use std::path::Path;
 use corndogs_clock::blocking::run_and_join;
 use corndogs_protocol::proto::durable::restore_state::Phase;
 use corndogs_server::server::back_up_offline;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use uuid::Uuid;
 

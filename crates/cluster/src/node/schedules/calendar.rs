@@ -9,9 +9,9 @@ use croner::Cron;
 use croner::errors::CronError;
 use croner::parser::{CronParser, Seconds, Year};
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
-use super::interval;
+use super::{interval, legacy_cron};
 
 const NS_PER_S: i64 = 1_000_000_000;
 
@@ -54,8 +54,13 @@ impl Calendar {
         let interval_s = interval_s.transpose().map_err(CalendarError::Cron)?;
         let mut crons = Vec::new();
         if interval_s.is_none() {
-            parser.parse(expression).map_err(unreadable)?;
-            for expression in split_fixed_times(expression) {
+            let expression = match parser.parse(expression) {
+                Ok(_) => expression.to_owned(),
+                Err(error) => legacy_cron::rewrite(expression)
+                    .filter(|rewritten| parser.parse(rewritten).is_ok())
+                    .ok_or_else(|| unreadable(error))?,
+            };
+            for expression in split_fixed_times(&expression) {
                 crons.push(parser.parse(&expression).map_err(unreadable)?);
             }
         }
@@ -88,15 +93,15 @@ impl Calendar {
         lasts.filter(|last_ns| *last_ns <= moment_ns).max()
     }
 
-    fn interval_ticks(&self, at: &Zoned) -> impl Iterator<Item = i64> {
+    fn interval_ticks(&self, at: &ZonedDateTime) -> impl Iterator<Item = i64> {
         let interval_s = self.interval_s.into_iter();
         interval_s.flat_map(move |interval_s| interval::ticks_around(interval_s, at))
     }
 
     /// The timestamp in the calendar's time zone, truncated to whole seconds.
-    fn zoned_at(&self, moment_ns: i64) -> Option<Zoned> {
+    fn zoned_at(&self, moment_ns: i64) -> Option<ZonedDateTime> {
         let second = Timestamp::from_second(moment_ns.div_euclid(NS_PER_S)).ok()?;
-        Some(second.to_zoned(self.time_zone.clone()))
+        Some(second.to_zoned_datetime(self.time_zone.clone()))
     }
 }
 
@@ -131,7 +136,7 @@ fn split_fixed_times(expression: &str) -> Vec<String> {
     times.collect()
 }
 
-fn to_ns(time: &Zoned) -> Option<i64> {
+fn to_ns(time: &ZonedDateTime) -> Option<i64> {
     i64::try_from(time.timestamp().as_nanosecond()).ok()
 }
 
@@ -206,6 +211,29 @@ mod tests {
         for time_zone in ["Europe/Atlantis", "x", "../../etc/passwd", "+01:00"] {
             let read = Calendar::parse("* * * * *", time_zone).err();
             assert_eq!(read, Some(CalendarError::TimeZone), "{time_zone}");
+        }
+    }
+
+    #[test]
+    fn irregular_expressions_of_earlier_releases_keep_their_ticks() {
+        let after = "2026-01-31T12:00:00Z";
+        for (stored, meaning) in [
+            ("0 8,20, * * *", "0 8,20 * * *"),
+            ("0 0 * mon *", "0 0 * 1 *"),
+            ("0 0 * * */FRI", "0 0 * * 0,5"),
+            ("0 0 15W5 * *", "0 0 15W * *"),
+            ("0 0 * * 1,L", "0 0 * * 1"),
+            ("0 0 1 * L", "0 0 1 * *"),
+            ("0 0 * * 5#2L", "0 0 * * 5L"),
+        ] {
+            let expected: [String; 6] = ticks(meaning, "", after);
+            assert_eq!(ticks(stored, "", after), expected, "{stored}");
+        }
+        for never_accepted in ["0 0 * * L", "0 0 15Weekday * *", "0 0 1W/2 * *"] {
+            assert!(
+                Calendar::parse(never_accepted, "").is_err(),
+                "{never_accepted}"
+            );
         }
     }
 

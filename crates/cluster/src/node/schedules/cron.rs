@@ -9,8 +9,8 @@ use super::interval;
 
 /// The error message that describes the expected format.
 const FORMAT_HINT: &str = "must be minute, hour, day of month, month and day of week, such as '0 3 * * *', or a name such as @daily";
-const DAY_ABBREVIATIONS: [&str; 7] = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
-const MONTH_ABBREVIATIONS: [&str; 12] = [
+pub(super) const DAY_ABBREVIATIONS: [&str; 7] = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
+pub(super) const MONTH_ABBREVIATIONS: [&str; 12] = [
     "JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC",
 ];
 const DAY_NAMES: [&str; 7] = [

@@ -5,7 +5,10 @@ use corndogs_fuzzing::{Input, InputBuilder, fuzz_target};
 
 fuzz_target!(
     /// An expression, a time zone, and a timestamp.
-    calendar, 5000, seeds, run
+    calendar,
+    5000,
+    seeds,
+    run
 );
 
 /// The longest expression or time zone that clients may send.

@@ -1,7 +1,7 @@
 //! The ticks of `@every`. They are counted from a fixed date, so no restart, pause or deployment postpones one.
 
 use jiff::civil::{Date, date};
-use jiff::{Span, Zoned};
+use jiff::{Span, ZonedDateTime};
 
 /// The start of an expression with an interval.
 pub const PREFIX: &str = "@every ";
@@ -30,7 +30,7 @@ pub(super) fn parse(text: &str) -> Result<i64, String> {
 }
 
 /// The ticks on both sides of `at`, in nanoseconds since 1970. Whole days tick at midnight in its time zone.
-pub(super) fn ticks_around(interval_s: i64, at: &Zoned) -> impl Iterator<Item = i64> {
+pub(super) fn ticks_around(interval_s: i64, at: &ZonedDateTime) -> impl Iterator<Item = i64> {
     // A clock change can repeat or skip a date, so the nearest two are not enough.
     (-1..=2).filter_map(move |offset: i64| {
         let aligned = |elapsed: i64, step: i64| (elapsed.div_euclid(step) + offset) * step;
@@ -38,7 +38,7 @@ pub(super) fn ticks_around(interval_s: i64, at: &Zoned) -> impl Iterator<Item = 
             let today = at.date().duration_since(ORIGIN).as_secs() / DAY_S;
             let days = Span::new().try_days(aligned(today, interval_s / DAY_S));
             let day = ORIGIN.checked_add(days.ok()?).ok()?;
-            let midnight = day.to_zoned(at.time_zone().clone()).ok()?;
+            let midnight = day.to_zoned_datetime(at.time_zone().clone()).ok()?;
             midnight.timestamp().as_second()
         } else {
             ORIGIN_S + aligned(at.timestamp().as_second() - ORIGIN_S, interval_s)

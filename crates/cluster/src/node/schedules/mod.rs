@@ -24,6 +24,7 @@ pub mod calendar;
 pub mod cron;
 mod due;
 pub mod interval;
+mod legacy_cron;
 
 use calendar::Calendar;
 

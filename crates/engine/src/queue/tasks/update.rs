@@ -27,10 +27,7 @@ pub(crate) fn step(view: &impl View, now: Now, update: Update) -> Result<Step, S
     let target = update.target.clone().unwrap_or_default();
     let mut after =
         declined::reset_if_corrected(&before, to_updated(view, now, &update, &before), now);
-    reports::end_attempt(
-        &mut after,
-        Some(&target).filter(|_| before.reports_handler()),
-    );
+    reports::end_attempt(&mut after, before.reports_handler().then_some(&target));
     let mut after = lost_values::keep_dead_without_payload(&before, after);
     stage::record_death(view, &before, &mut after);
     if !update.as_original {

@@ -223,7 +223,7 @@ impl Resolver {
         Complete {
             target: Some(target(model, aim)),
             next_task: next.map(|next| self.submit(model, next)),
-            found: Some(found).filter(|_| number % 2 > 0),
+            found: (number % 2 > 0).then_some(found),
             kept_ns: number % 5 * NS_PER_S,
             most_bytes: 1 << 30,
             ..Complete::default()

@@ -145,7 +145,7 @@ fn evaluate_links(
                 _ => {}
             }
         }
-        let after = Some(after).filter(|_| stays);
+        let after = stays.then_some(after);
         if after.as_ref() != Some(&before) {
             changes.push(Change::Link {
                 key,

@@ -231,7 +231,7 @@ impl Search {
             Direction::Forward => self.found.last_key_value(),
             Direction::Backward => self.found.first_key_value(),
         };
-        Some(*farthest?.0).filter(|_| self.found.len() == self.limit)
+        (self.found.len() == self.limit).then_some(*farthest?.0)
     }
 
     pub fn add_checkpoint(&mut self, disk: &Checkpoint) -> Result<()> {

@@ -28,11 +28,17 @@ use corndogs_fuzzing::{Input, InputBuilder, fuzz_target};
 
 fuzz_target!(
     /// A table, a key and a value.
-    checkpoint_row, 100_000, seeds, run
+    checkpoint_row,
+    100_000,
+    seeds,
+    run
 );
 fuzz_target!(
     /// The documents that are read when a node starts.
-    queue_documents, 50_000, document_seeds, documents_run
+    queue_documents,
+    50_000,
+    document_seeds,
+    documents_run
 );
 
 fn run(bytes: &[u8]) {

@@ -150,7 +150,7 @@ impl Log {
                     queue: queue.into(),
                     index: 0,
                 };
-                let after = Some(&queue).filter(|_| c.is_multiple_of(2));
+                let after = c.is_multiple_of(2).then_some(&queue);
                 let (key, bucket) = self.model.next_bucket(after).unwrap()?;
                 Some(Change::PurgeArchive { key, bucket })
             }

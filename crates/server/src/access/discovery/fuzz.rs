@@ -14,7 +14,10 @@ const ISSUER: &str = "https://login.example";
 
 fuzz_target!(
     /// A discovery document, a key set or a stored copy; each input is tried as all three.
-    issuer_documents, 20_000, seeds, run
+    issuer_documents,
+    20_000,
+    seeds,
+    run
 );
 
 fn run(bytes: &[u8]) {

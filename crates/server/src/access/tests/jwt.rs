@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
+use ring::hmac;
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde_json::{Value, json};
 
@@ -37,12 +37,24 @@ impl Signer {
     }
 
     fn sign(&self, claims: &Value) -> String {
-        let header = Header {
-            kid: Some(self.id.to_owned()),
-            ..Header::new(Algorithm::EdDSA)
-        };
-        encode(&header, claims, &EncodingKey::from_ed_der(&self.pkcs8)).unwrap()
+        self.sign_with_header(
+            &json!({"typ": "JWT", "alg": "EdDSA", "kid": self.id}),
+            claims,
+        )
     }
+
+    fn sign_with_header(&self, header: &Value, claims: &Value) -> String {
+        let pair = Ed25519KeyPair::from_pkcs8(&self.pkcs8).unwrap();
+        encode(header, claims, |message| pair.sign(message))
+    }
+}
+
+fn encode<S: AsRef<[u8]>>(header: &Value, claims: &Value, sign: impl Fn(&[u8]) -> S) -> String {
+    let message = [header, claims]
+        .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
+        .join(".");
+    let signature = URL_SAFE_NO_PAD.encode(sign(message.as_bytes()));
+    format!("{message}.{signature}")
 }
 
 fn rules(published: &Value) -> AccessRules {
@@ -78,6 +90,14 @@ fn claims(change: impl FnOnce(&mut Value)) -> Value {
     });
     change(&mut claims);
     claims
+}
+
+#[test]
+fn nbf_before_1970_is_accepted() {
+    let signer = Signer::new("a");
+    let rules = rules(&json!({"keys": [signer.public_jwk()]}));
+    let token = signer.sign(&claims(|all| all["nbf"] = json!(-62_135_596_800_i64)));
+    authenticate_remote(&rules, Some(&format!("Bearer {token}"))).unwrap();
 }
 
 #[test]
@@ -142,12 +162,10 @@ fn a_wrong_token_is_refused_with_its_reason() {
     let public = URL_SAFE_NO_PAD
         .decode(published["x"].as_str().unwrap())
         .unwrap();
-    let hmac = encode(
-        &Header::default(),
-        &right,
-        &EncodingKey::from_secret(&public),
-    )
-    .unwrap();
+    let secret = hmac::Key::new(hmac::HMAC_SHA256, &public);
+    let hmac = encode(&json!({"alg": "HS256"}), &right, |message| {
+        hmac::sign(&secret, message)
+    });
     assert_eq!(refused(&hmac), AccessDenied::BadJwt { why });
     // A missing signature, and a signature of different claims.
     let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
@@ -319,13 +337,8 @@ fn critical_extensions_and_logout_tokens_are_rejected() {
             false,
         ),
     ] {
-        let message = [&header, &claims(|_| {})]
-            .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
-            .join(".");
-        let key = EncodingKey::from_ed_der(&signer.pkcs8);
-        let signature =
-            jsonwebtoken::crypto::sign(message.as_bytes(), &key, Algorithm::EdDSA).unwrap();
-        let caller = authenticate_remote(&rules, Some(&format!("Bearer {message}.{signature}")));
+        let token = signer.sign_with_header(&header, &claims(|_| {}));
+        let caller = authenticate_remote(&rules, Some(&format!("Bearer {token}")));
         assert_eq!(caller.is_ok(), is_accepted, "{header}");
     }
 }

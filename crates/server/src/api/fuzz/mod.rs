@@ -40,11 +40,17 @@ mod seeds;
 
 fuzz_target!(
     /// Sequences of requests, of all calls, that change the same state.
-    requests, 5000, seeds::requests, run
+    requests,
+    5000,
+    seeds::requests,
+    run
 );
 fuzz_target!(
     /// Page tokens, and the metadata for idempotency keys and deadlines.
-    page_and_metadata, 40_000, seeds::metadata, run_metadata
+    page_and_metadata,
+    40_000,
+    seeds::metadata,
+    run_metadata
 );
 
 const NS_PER_S: i64 = 1_000_000_000;

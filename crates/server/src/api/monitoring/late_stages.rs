@@ -122,7 +122,7 @@ fn diversions(
     let reported = stored
         .iter()
         .filter(|one| one.kind == "late" && one.is_open() && one.queues == [queue]);
-    for pair in reported.flat_map(|one| one.state.affected.chunks_exact(2)) {
+    for pair in reported.flat_map(|one| one.state.affected.as_chunks::<2>().0) {
         let is_served = served.iter().any(|it| ***it == *pair[1]) || !roster.is_complete();
         let is_resting = resting.iter().any(|it| ***it == *pair[0]);
         if is_served && is_resting && !history.is_branch(&pair[0], &pair[1]) {

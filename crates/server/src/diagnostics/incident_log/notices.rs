@@ -207,12 +207,12 @@ fn digest_of(part: &Part) -> u64 {
 
 /// The digest of each part that has been reported, with its count then. `None` if no counts are stored.
 fn reported_counts(one: &Entry) -> Option<Vec<(u64, u64)>> {
-    let pairs = one
+    let (pairs, _) = one
         .state
         .reported_causes
         .strip_prefix(&[0])?
-        .chunks_exact(2);
-    Some(pairs.map(|pair| (pair[0], pair[1])).collect())
+        .as_chunks::<2>();
+    Some(pairs.iter().map(|pair| (pair[0], pair[1])).collect())
 }
 
 fn store_counts(one: &mut Entry, counts: Vec<(u64, u64)>) {

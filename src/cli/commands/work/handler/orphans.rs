@@ -42,7 +42,7 @@ impl HandlerPids {
         #[cfg(target_os = "linux")]
         let _ = set_child_subreaper(Some(getpid()));
         let Ok(mut ended) = signal(SignalKind::child()) else {
-            return std::future::pending().await;
+            std::future::pending::<!>().await
         };
         loop {
             ended.recv().await;

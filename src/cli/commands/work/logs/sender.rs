@@ -45,7 +45,7 @@ impl Sender {
 
     pub async fn run(&mut self) -> Infallible {
         if self.logs.mode == LogMode::Off {
-            return pending().await;
+            pending::<!>().await;
         }
         let mut due_at = clock::monotonic() + INTERVAL;
         loop {

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use corndogs_protocol::proto::v1alpha1::framework_service_client::FrameworkServiceClient;
 use corndogs_protocol::proto::v1alpha1::record_service_client::RecordServiceClient;
 use corndogs_protocol::proto::v1alpha1::*;
-use rand::Rng;
+use rand::RngExt;
 use tonic::Status;
 
 use crate::client::history::backlog::{Effect, Ending, QUEUE, new_task};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use corndogs_protocol::proto::v1alpha1::*;
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::UnboundedReceiverStream;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use corndogs_protocol::proto::v1alpha1::work_act::Act;
 use corndogs_protocol::proto::v1alpha1::*;
-use rand::Rng;
+use rand::RngExt;
 use tonic::Code;
 
 use super::session::Handlers;

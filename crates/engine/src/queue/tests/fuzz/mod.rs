@@ -17,11 +17,17 @@ mod seeds;
 
 fuzz_target!(
     /// Commands with any content.
-    log_commands, 5000, seeds::commands, commands_run
+    log_commands,
+    5000,
+    seeds::commands,
+    commands_run
 );
 fuzz_target!(
     /// Stored idempotency outcomes and schedules.
-    remembered_outcome, 100_000, seeds::outcomes, outcome_run
+    remembered_outcome,
+    100_000,
+    seeds::outcomes,
+    outcome_run
 );
 
 const S: i64 = 1_000_000_000;

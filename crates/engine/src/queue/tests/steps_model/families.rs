@@ -126,7 +126,7 @@ fn worker_command(id: &str, task: &Task, (kind, _, one, other, options): Choice)
 
 fn client_command(id: &str, task: &Task, (kind, _, one, _, options): Choice) -> Kind {
     let (target, name) = (target_of(task), one.to_string());
-    let selected = Some(task).filter(|_| options > 60);
+    let selected = (options > 60).then_some(task);
     match kind {
         12 if options < 30 => Kind::CancelRun(durable::CancelRun {
             run: "run".into(),

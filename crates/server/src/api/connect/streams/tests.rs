@@ -193,7 +193,10 @@ mod fuzz {
 
     fuzz_target!(
         /// Bytes from a worker: the stream must end properly, and identically however they are chunked.
-        json_stream, 300, seeds, run
+        json_stream,
+        300,
+        seeds,
+        run
     );
 
     fn seeds() -> Vec<Vec<u8>> {

@@ -8,7 +8,10 @@ use super::message::Message;
 
 fuzz_target!(
     /// A task's payload.
-    celery_message, 10_000, seeds, run
+    celery_message,
+    10_000,
+    seeds,
+    run
 );
 
 fn run(bytes: &[u8]) {

@@ -19,7 +19,10 @@ use corndogs_fuzzing::{Input, InputBuilder, fuzz_target};
 
 fuzz_target!(
     /// A worker's messages, and changes of its session's leases.
-    worker_stream, 20_000, seeds, run
+    worker_stream,
+    20_000,
+    seeds,
+    run
 );
 
 /// How many tasks there are.
