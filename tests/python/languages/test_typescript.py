@@ -87,7 +87,7 @@ def pages(package, tmp_path_factory):
         files.update(files_of(page))
     for name, code in files.items():
         (home / name).write_text(code, encoding="utf-8")
-    tsc(home, "--module", "node16", "--skipLibCheck", *(name for name in files if name.endswith(".ts")))
+    tsc(home, "--module", "nodenext", "--skipLibCheck", "--types", "node", *(name for name in files if name.endswith(".ts")))
     return home
 
 
@@ -173,7 +173,7 @@ def test_nestjs_finishes_running_tasks_before_it_closes_their_providers(package,
     for name, code in files_of(PAGES / "nestjs.md").items():
         (home / name).write_text(code, encoding="utf-8")
     decorators = ["--experimentalDecorators", "--emitDecoratorMetadata"]
-    tsc(home, *decorators, "--module", "node16", "--skipLibCheck", "--typeRoots", TOOLS / "@types", "main.ts")
+    tsc(home, *decorators, "--module", "nodenext", "--skipLibCheck", "--typeRoots", TOOLS / "@types", "--types", "node", "main.ts")
     with subprocess.Popen(["node", "main.js"], cwd=home, env=environment(**address), stdout=subprocess.PIPE, text=True) as program:
         try:
             lines = (line for line in program.stdout if line.startswith("mailer:"))
