@@ -11,6 +11,9 @@ pub(super) fn rewrite(expression: &str) -> Option<String> {
         return None;
     };
     let (sign, weekday) = weekday.split_at(usize::from(weekday.starts_with('+')));
+    if weekday.contains('+') {
+        return None;
+    }
     let mut fields: Vec<String> = times.iter().map(|field| list(field, keep)).collect();
     let (day, weekday) = (list(day, day_item), list(weekday, weekday_item));
     // If both day fields are restricted, either may match, so an empty one adds no day.
