@@ -65,12 +65,12 @@ contents() {
 
 expire_outdated() {
     # If the clock has moved back, changed files look older than their builds.
-    [ -z "$(find target/debug/.fingerprint -newermt now -print -quit 2>/dev/null)" ] || rm -f "$cache/builds.key"
+    [ -z "$(find target/debug/build -newermt now -print -quit 2>/dev/null)" ] || rm -f "$cache/builds.key"
     expire builds "$(versions rustc cc && contents Cargo.lock)" "${builds[@]}"
     expire tools "$(versions python3 node && contents '*requirements*.txt' '*install.sh' tests/languages.sh '*/helm.txt' \
         'packaging/*.txt' {clients/typescript,tools/dashboard}/'package*.json')" "${tools[@]}"
     # Cargo keeps the files that a build script no longer generates, and the executables of deleted targets.
-    expire generated-code "$(contents '*.proto' '*/build.rs')" target/debug/{build,.fingerprint}/{corndogs,jepsen}*
+    expire generated-code "$(contents '*.proto' '*/build.rs')" target/debug/build/{corndogs,jepsen}*
     find target/debug{,/examples} -maxdepth 1 -type f -regextype egrep ! -regex '.*-[0-9a-f]{16}(\.[a-z]+)?' -delete 2>/dev/null || true
 }
 

@@ -111,9 +111,9 @@ macos() {
     local triple=aarch64-apple-darwin tools=$target/macos version
     if [ ! -d "$(rustc --print target-libdir --target $triple)" ]; then
         version=$(rust_version Cargo.toml)
-        [ -d "$tools/rust" ] || micromamba create --quiet --yes --prefix "$tools/rust" -c conda-forge "rust=$version" "rust-std-$triple=$version" ||
+        [ -d "$tools/rust-$version" ] || micromamba create --quiet --yes --prefix "$tools/rust-$version" -c conda-forge "rust=$version" "rust-std-$triple=$version" ||
             { echo "error: first run: rustup target add $triple" >&2 && return 1; }
-        PATH=$tools/rust/bin:$PATH
+        PATH=$tools/rust-$version/bin:$PATH
     fi
     CC_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
         cargo check --locked --target $triple --target-dir "$tools" "${quick_packages[@]}" --bins --tests

@@ -68,6 +68,9 @@ def adapt(name: str, content: bytes) -> bytes:
     if name.startswith("tests/e2e/cli/") or name == "tests/cli.rs":
         # These tests would ignore CORNDOGS_BIN, and run the release's command line.
         return content.replace(b'env!("CARGO_BIN_EXE_corndogs")', b'std::path::PathBuf::from(std::env::var("CORNDOGS_BIN").unwrap())')
+    if name.startswith("clients/rust/tests/"):
+        # Today's Cargo puts a test three directories deeper.
+        content = content.replace(b"test.parent().unwrap().parent().unwrap()", b"test.ancestors().nth(5).unwrap()")
     if name == "tests/clients/proxy.py":
         # Tests check the flag as soon as their client has the response, so it must be set first.
         send, flag = b"                target.sendall(data)\n", b"                self.is_used |= is_answer\n"
@@ -114,10 +117,9 @@ def link_ruby(root: Path) -> None:
 
 def copy_dependencies(target: Path) -> None:
     """Omits our own crates: Cargo can't distinguish those of two trees if they have the same version."""
-    ours = shutil.ignore_patterns("*corndogs*", "*jepsen*", "*simulation*", "e2e-*", "cluster-*", "*.rcgu.o")
-    for name in (".fingerprint", "build", "deps"):
-        if (TARGET / "debug" / name).exists():
-            shutil.copytree(TARGET / "debug" / name, target / "debug" / name, ignore=ours)
+    ours = shutil.ignore_patterns("*corndogs*", "*jepsen*", "*simulation*", "*.rcgu.o")
+    if (TARGET / "debug/build").exists():
+        shutil.copytree(TARGET / "debug/build", target / "debug/build", ignore=ours)
 
 
 @dataclass(frozen=True)

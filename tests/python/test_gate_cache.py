@@ -15,7 +15,7 @@ FILES = {
     "requirements.txt": "first\nsecond\n",
 }
 PYTHON_PACKAGE = "target/venv-tests/second"
-BUILD = "target/debug/deps/library"
+BUILD = "target/debug/build/library/1/out/library.rlib"
 
 
 @pytest.fixture
@@ -69,7 +69,7 @@ def test_only_builds_and_tools_outlast_a_run(clone):
     [
         ("requirements.txt", PYTHON_PACKAGE, BUILD),
         ("Cargo.lock", BUILD, PYTHON_PACKAGE),
-        ("api.proto", "target/debug/build/corndogs-protocol-1/out/api.rs", BUILD),
+        ("api.proto", "target/debug/build/corndogs-protocol/1/out/api.rs", BUILD),
     ],
 )
 def test_changed_input_deletes_its_part_of_the_cache(clone, changed, deleted, kept):
@@ -79,8 +79,8 @@ def test_changed_input_deletes_its_part_of_the_cache(clone, changed, deleted, ke
 
 
 def test_builds_are_deleted_after_the_clock_moved_back(clone):
-    in_copy(clone, f"{create(BUILD)}; touch -d tomorrow target/debug/.fingerprint")
-    in_copy(clone, f"test ! -e {BUILD}")
+    in_copy(clone, "cargo build; find target -name invoked.timestamp -exec touch -d tomorrow {} +")
+    in_copy(clone, "test ! -e target/debug")
 
 
 def test_process_that_outlives_its_run_keeps_the_lock(clone):

@@ -25,7 +25,8 @@ const SHOWN_LINES: usize = 60;
 /// The path of a program from the same build as this test.
 pub fn built(name: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    let path = test.parent().unwrap().parent().unwrap().join(name);
+    // Cargo puts tests in PROFILE/build/PACKAGE/HASH/out.
+    let path = test.ancestors().nth(5).unwrap().join(name);
     assert!(
         path.exists(),
         "{path:?} is missing: `tests/run.sh rust` builds it"
