@@ -71,7 +71,7 @@ impl CallPolicy {
     pub fn with_key(key: String) -> Result<Self, Error> {
         let invalid = |_| Error::Invalid("an idempotency key must be printable ASCII".into());
         Ok(Self {
-            key: Some(MetadataValue::try_from(key).map_err(invalid)?),
+            key: Some(MetadataValue::try_from(key.as_bytes()).map_err(invalid)?),
             ..Self::read()
         })
     }

@@ -83,7 +83,8 @@ fn read_bearer_token(path: &Path) -> Result<MetadataValue<Ascii>, String> {
     let lines = text.split(['\r', '\n']).map(str::trim);
     let mut tokens = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     let token = tokens.next().filter(|_| tokens.next().is_none());
-    let value = token.and_then(|token| format!("Bearer {token}").parse().ok());
+    // The conversion from a string would reject a token that is not ASCII.
+    let value = token.and_then(|token| format!("Bearer {token}").as_bytes().try_into().ok());
     value.ok_or_else(|| "must contain exactly one token".to_owned())
 }
 
@@ -108,7 +109,7 @@ mod tests {
     #[test]
     fn calls_show_the_token_in_the_file() {
         let path = std::env::temp_dir().join(format!("token-{}", crate::Uuid::new_v4()));
-        let text = "\u{feff}# the worker's\r\n\r\nsecret\r\n";
+        let text = "\u{feff}# the worker's\r\n\r\nsécret\r\n";
         let wide = text.encode_utf16();
         let saved = [
             text.as_bytes().to_vec(),
@@ -122,7 +123,7 @@ mod tests {
             token = Token::from_file(&path).unwrap();
             let shown = token.call(Request::new(())).unwrap();
             let shown = shown.metadata().get("authorization").unwrap();
-            assert_eq!(shown, "Bearer secret");
+            assert_eq!(shown.as_bytes(), "Bearer sécret".as_bytes());
         }
         std::fs::write(&path, "").unwrap();
         assert!(Token::from_file(&path).is_err());

@@ -34,7 +34,7 @@ impl FromStr for Header {
         if RESERVED.iter().any(|own| name.as_str().starts_with(own)) {
             return Err(format!("the worker sets {name} itself"));
         }
-        match value.trim().parse() {
+        match HeaderValue::from_bytes(value.trim().as_bytes()) {
             Ok(value) => Ok(Self(name, value)),
             Err(_) => Err(format!("the value of {name} contains a control character")),
         }
@@ -74,7 +74,7 @@ pub fn describe_task(headers: &mut HeaderMap, task: &Task) {
 
 /// Sets a header, unless the value contains a control character.
 pub fn insert(headers: &mut HeaderMap, name: &'static str, value: &str) {
-    if let Ok(value) = HeaderValue::from_str(value) {
+    if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
         headers.insert(name, value);
     }
 }
@@ -121,6 +121,12 @@ mod tests {
         let json = headers["corndogs-task-metadata"].to_str().unwrap();
         let metadata: BTreeMap<String, String> = serde_json::from_str(json).unwrap();
         assert_eq!(metadata, task.metadata);
+    }
+
+    #[test]
+    fn operators_header_may_have_a_value_that_is_not_ascii() {
+        let Header(_, value) = "X-Team: Zoë".parse().unwrap();
+        assert_eq!(value.as_bytes(), "Zoë".as_bytes());
     }
 
     #[test]

@@ -43,7 +43,8 @@ impl TokenFlag {
             let mut tokens = contents.iter().flat_map(|text| content_lines(text));
             let token = tokens.next().filter(|_| tokens.next().is_none());
             let token = token.and_then(|token| std::str::from_utf8(token).ok());
-            let value = token.and_then(|token| format!("Bearer {token}").parse().ok());
+            let value =
+                token.and_then(|token| format!("Bearer {token}").as_bytes().try_into().ok());
             value.ok_or_else(|| FileError::invalid(&blamed, "must contain exactly one token"))
         });
         let loaded = loaded.map_err(|error| CommandError::Usage(error.to_string()))?;

@@ -219,6 +219,10 @@ async fn a_trigger_shows_its_token() {
             Code::Unauthenticated,
         ),
         (
+            vec![("queue", "mail"), ("token", "gëssed-token")],
+            Code::Unauthenticated,
+        ),
+        (
             vec![("queue", "mail"), ("token", "guessed\ntoken")],
             Code::InvalidArgument,
         ),

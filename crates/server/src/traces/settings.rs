@@ -5,6 +5,7 @@ use std::env::{self, VarError};
 use std::fmt::Display;
 use std::time::Duration;
 
+use percent_encoding::percent_decode_str;
 use tokio::sync::Semaphore;
 use tonic::codegen::http::{HeaderName, HeaderValue, Uri};
 
@@ -207,7 +208,10 @@ impl EnvReader<'_> {
                 .split_terminator(',')
                 .any(|pair| !is_valid_pair(pair, is_header))
             {
-                let why = "expected comma-separated KEY=VALUE pairs";
+                let why = match is_header {
+                    true => "expected comma-separated KEY=VALUE pairs in printable ASCII",
+                    false => "expected comma-separated KEY=VALUE pairs",
+                };
                 self.useless
                     .push(format!("{name} is partly ignored: {why}"));
             }
@@ -226,8 +230,9 @@ fn is_valid_pair(pair: &str, is_header: bool) -> bool {
     let Some((key, value)) = pair.split_once('=') else {
         return pair.trim().is_empty();
     };
+    let value = percent_decode_str(value.trim()).decode_utf8_lossy();
     let is_valid =
-        || key.trim().parse::<HeaderName>().is_ok() && HeaderValue::from_str(value.trim()).is_ok();
+        || key.trim().parse::<HeaderName>().is_ok() && HeaderValue::from_str(&value).is_ok();
     !is_header || is_valid()
 }
 
@@ -343,6 +348,7 @@ mod tests {
             (TIMEOUT_ENV_VARS[0], "0"),
             ("OTEL_BSP_MAX_QUEUE_SIZE", "-1"),
             ("OTEL_EXPORTER_OTLP_HEADERS", "api-key"),
+            ("OTEL_EXPORTER_OTLP_HEADERS", "team=Zo%C3%AB"),
             ("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip"),
             ("OTEL_EXPORTER_OTLP_CERTIFICATE", "/ca.crt"),
             ("OTEL_SDK_DISABLED", "yes"),

@@ -58,7 +58,7 @@ fn with_trigger_token(
     mut request: Request<ScaledObjectRef>,
 ) -> CheckResult<Request<ScaledObjectRef>> {
     if let Some(token) = trigger::token(request.get_ref()) {
-        let Ok(mut shown) = MetadataValue::try_from(format!("Bearer {token}")) else {
+        let Ok(mut shown) = MetadataValue::try_from(format!("Bearer {token}").as_bytes()) else {
             return invalid("token", "must contain only printable ASCII characters");
         };
         shown.set_sensitive(true);
