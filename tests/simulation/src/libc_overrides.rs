@@ -39,6 +39,11 @@ pub fn set_now_ns(now_ns: i64) {
     NOW_NS.store(now_ns, Ordering::Relaxed);
 }
 
+/// The time since the simulation began.
+pub fn now_ns() -> i64 {
+    NOW_NS.load(Ordering::Relaxed)
+}
+
 /// Sets how far a host's wall clock is ahead; its runtime identifies the host.
 pub fn set_skew_ns(host: Id, skew_ns: i64) {
     SKEWS_NS.with_borrow_mut(|skews| {

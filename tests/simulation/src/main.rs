@@ -113,12 +113,14 @@ fn run_seed(seed: u64, args: &Args) -> ExitCode {
 /// process of low priority may wait minutes for a processor, which is neither.
 fn start_watchdog() {
     std::thread::spawn(|| {
-        let mut blocked_seconds = 0;
+        let (mut blocked_seconds, mut simulated_ns) = (0, libc_overrides::now_ns());
         let fault = loop {
             std::thread::sleep(Duration::from_secs(1));
-            blocked_seconds = match threads::is_another_active() {
-                true => 0,
-                false => blocked_seconds + 1,
+            // Only simulated time shows progress: a thread that polls is active now and then.
+            let before_ns = std::mem::replace(&mut simulated_ns, libc_overrides::now_ns());
+            blocked_seconds = match simulated_ns == before_ns {
+                true => blocked_seconds + u64::from(!threads::is_another_active()),
+                false => 0,
             };
             if blocked_seconds > HANG_TIMEOUT.as_secs() {
                 break "all threads were blocked";
