@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::inner::StoreInner;
 use crate::clock;
 use crate::io_throttle::IoThrottle;
+use crate::simulation;
 use crate::store::blobs::directory::Marks;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::checkpoint::scan::ScannedRows;
@@ -45,6 +46,10 @@ impl StoreInner {
             }
             if self.signal.borrow().stop {
                 return Err(StoreError::Checkpoint("the store is closed".to_owned()));
+            }
+            // A simulation retries checkpoints on the thread that waits for this one.
+            if simulation::is_enabled() {
+                return Err(StoreError::Checkpoint("it is half written".to_owned()));
             }
             std::thread::sleep(CHECKPOINT_POLL_INTERVAL);
         }
