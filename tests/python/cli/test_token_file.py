@@ -12,4 +12,5 @@ def test_token_that_is_not_ascii_authenticates_the_command_line(start, tmp_path)
         f'[[caller]]\nname = "shop"\ntokens = ["sha256:{hashlib.sha256(token).hexdigest()}"]\nmay = [{{ roles = ["submit"], queues = ["mail"] }}]\n'
     )
     server = start("--access", str(tmp_path / "access.toml"))
-    assert "hello" in Node(server.port).run("task", "submit", "-q", "mail", "--payload", "hello", "--token-file", tmp_path / "token")
+    submitted = Node(server.port).run("task", "submit", "-q", "mail", "--payload", "hello", "--token-file", tmp_path / "token")
+    assert "hello" in str(submitted.stdout)
