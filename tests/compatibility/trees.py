@@ -99,7 +99,6 @@ def write_tree(root: Path, files: Files) -> None:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(file[0])
             path.chmod(file[1])
-    link(root / TYPESCRIPT / "node_modules", ROOT / TYPESCRIPT / "node_modules")
 
 
 def link_ruby(root: Path) -> None:
@@ -171,13 +170,22 @@ class Release:
 
     @cached_property
     def tree(self) -> Tree:
-        return self._write("release", released_files(self.commit))
+        tree = self._write("release", released_files(self.commit))
+        # Its own TypeScript builds its client, and checks its programs against today's declarations.
+        package = tree.root / TYPESCRIPT
+        if (package / "node_modules").is_symlink():
+            (package / "node_modules").unlink()
+        if (package / "package-lock.json").exists() and not (package / "node_modules").exists():
+            output("npm", "ci", "--ignore-scripts", "--include=dev", "--loglevel=error", cwd=package)
+        return tree
 
     @cached_property
     def mixed(self) -> Tree:
         programs = {name: file for name, file in released_files(self.commit).items() if is_program(name, file)}
         rest = {name: file for name, file in current_files().items() if not (PROGRAMS.match(name) or OMITTED.match(name))}
-        return self._write("mixed", rest | programs)
+        tree = self._write("mixed", rest | programs)
+        link(tree.root / TYPESCRIPT / "node_modules", ROOT / TYPESCRIPT / "node_modules")
+        return tree
 
     @cached_property
     def binary(self) -> Path:
