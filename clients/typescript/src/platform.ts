@@ -30,7 +30,7 @@ export function environmentVariable(name: string): string | undefined {
 /** Returns a Node.js module that an option requires. */
 export function builtin<Name extends keyof Builtins>(name: Name, option: string): Builtins[Name] {
   const found = host.process?.getBuiltinModule?.(name);
-  if (!found) throw new TypeError(`${option}: requires Node.js`);
+  if (!found) throw new TypeError(`${option}: requires Node.js 26 or newer`);
   return found as Builtins[Name];
 }
 
