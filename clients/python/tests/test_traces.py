@@ -190,6 +190,27 @@ def test_spans_go_by_tls(start, monkeypatch, tmp_path, protocol):
         collector.stop()
 
 
+@pytest.mark.parametrize("protocol", ["grpc", "http/protobuf"])
+def test_headers_are_sent_even_if_they_are_not_ascii(start, collector, monkeypatch, protocol):
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.grpc if protocol == "grpc" else collector.http)
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_PROTOCOL", protocol)
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_HEADERS", "x-team=Zo%C3%AB, x-city = Köln,x-key=secret")
+    server = start()
+
+    async def script(client):
+        await client.submit(Submit("mail", metadata=SAMPLED))
+        await client.complete(await client.claim(Claim("mail")))
+
+    drive(address(server), script)
+    collector.wait_for("work mail")
+    _, headers = collector.headers[0]
+    # Python's HTTP server decodes headers as Latin-1.
+    encoding = "utf-8" if protocol == "grpc" else "latin-1"
+    values = [headers.get(name, "").encode(encoding).decode() for name in ("x-team", "x-city", "x-key")]
+    assert values == ["Zoë", "Köln", "secret"]
+    assert "ignored" not in server.stderr()
+
+
 def test_a_collector_that_is_gone_slows_nobody(start, monkeypatch):
     monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:9")
     monkeypatch.setenv("OTEL_BSP_SCHEDULE_DELAY", "10")

@@ -74,7 +74,8 @@ class Collector(stubs.TraceServiceServicer):
         self.http = f"{scheme}://127.0.0.1:{self._http.server_port}"
         threading.Thread(target=self._http.serve_forever, args=[0.05], daemon=True).start()
 
-    def Export(self, request, _):  # noqa: N802
+    def Export(self, request, context):  # noqa: N802
+        self.headers.append(("Export", dict(context.invocation_metadata())))
         self.take(request)
         return pb.ExportTraceServiceResponse()
 

@@ -6,12 +6,15 @@ use hyper_rustls::{HttpsConnectorBuilder, builderstates::WantsSchemes};
 use metrics::{Counter, counter};
 use opentelemetry::KeyValue;
 use opentelemetry_http::hyper::HyperClient;
+use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
 use opentelemetry_otlp::{
     Protocol, SpanExporter, WithExportConfig, WithHttpConfig, WithTonicConfig,
 };
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::resource::EnvResourceDetector;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
+use tonic::codegen::http::HeaderMap;
+use tonic::metadata::MetadataMap;
 use tonic::transport::Endpoint;
 
 use super::settings::TraceSettings;
@@ -34,8 +37,8 @@ impl Collector {
     /// If an environment variable is invalid.
     pub fn new(settings: &TraceSettings, instance: &str) -> Result<Self, String> {
         let mut exporter = match settings.is_grpc {
-            true => grpc_exporter(&settings.endpoint)?,
-            false => http_exporter(&settings.endpoint, settings.timeout)?,
+            true => grpc_exporter(settings)?,
+            false => http_exporter(settings)?,
         };
         exporter.set_resource(&resource(instance));
         Ok(Self {
@@ -72,8 +75,13 @@ impl Collector {
     }
 }
 
-fn grpc_exporter(endpoint: &str) -> Result<SpanExporter, String> {
-    let builder = SpanExporter::builder().with_tonic().with_endpoint(endpoint);
+fn grpc_exporter(settings: &TraceSettings) -> Result<SpanExporter, String> {
+    let endpoint = settings.endpoint.as_str();
+    let metadata = MetadataMap::from_headers(settings.non_ascii_headers.clone());
+    let builder = SpanExporter::builder()
+        .with_tonic()
+        .with_endpoint(endpoint)
+        .with_metadata(metadata);
     let built = match is_https(endpoint) {
         true => {
             let address = Endpoint::from_shared(endpoint.to_owned());
@@ -89,22 +97,40 @@ fn grpc_exporter(endpoint: &str) -> Result<SpanExporter, String> {
     built.build().map_err(|error| error.to_string())
 }
 
-fn http_exporter(endpoint: &str, timeout: Duration) -> Result<SpanExporter, String> {
+fn http_exporter(settings: &TraceSettings) -> Result<SpanExporter, String> {
+    let (endpoint, timeout) = (settings.endpoint.as_str(), settings.timeout);
     let builder = SpanExporter::builder()
         .with_http()
         .with_protocol(Protocol::HttpBinary)
         .with_endpoint(endpoint);
-    let built = match is_https(endpoint) {
+    let client: Box<dyn HttpClient> = match is_https(endpoint) {
         true => {
             let connector = https_connector_builder()?
                 .https_only()
                 .enable_http1()
                 .build();
-            builder.with_http_client(HyperClient::new(connector, timeout, None))
+            Box::new(HyperClient::new(connector, timeout, None))
         }
-        false => builder.with_http_client(HyperClient::with_default_connector(timeout, None)),
+        false => Box::new(HyperClient::with_default_connector(timeout, None)),
     };
+    let headers = settings.non_ascii_headers.clone();
+    let built = builder.with_http_client(ClientWithHeaders { client, headers });
     built.build().map_err(|error| error.to_string())
+}
+
+/// Adds headers to each request. The library's `with_headers` would omit values that are not ASCII.
+#[derive(Debug)]
+struct ClientWithHeaders {
+    client: Box<dyn HttpClient>,
+    headers: HeaderMap,
+}
+
+#[tonic::async_trait]
+impl HttpClient for ClientWithHeaders {
+    async fn send_bytes(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        request.headers_mut().extend(self.headers.clone());
+        self.client.send_bytes(request).await
+    }
 }
 
 /// TLS that trusts the system's certificates.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
 use tokio::sync::Semaphore;
-use tonic::codegen::http::{HeaderName, HeaderValue, Uri};
+use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue, Uri};
 
 /// The standard gRPC port of collectors.
 const GRPC_PORT: u16 = 4317;
@@ -26,10 +26,14 @@ const TIMEOUT_ENV_VARS: [&str; 2] = [
     "OTEL_EXPORTER_OTLP_TRACES_TIMEOUT",
     "OTEL_EXPORTER_OTLP_TIMEOUT",
 ];
-/// Lists of the form `KEY=VALUE,…`. The library parses them, and skips invalid pairs.
-const KEY_VALUE_ENV_VARS: [&str; 3] = [
+const HEADERS_ENV_VARS: [&str; 2] = [
     "OTEL_EXPORTER_OTLP_TRACES_HEADERS",
     "OTEL_EXPORTER_OTLP_HEADERS",
+];
+/// Lists of the form `KEY=VALUE,…`. The library parses them, and skips invalid pairs.
+const KEY_VALUE_ENV_VARS: [&str; 3] = [
+    HEADERS_ENV_VARS[0],
+    HEADERS_ENV_VARS[1],
     "OTEL_RESOURCE_ATTRIBUTES",
 ];
 /// Environment variables from the specification, each with the only value that is supported here.
@@ -53,6 +57,8 @@ pub struct TraceSettings {
     pub endpoint: String,
     /// Whether spans are sent over gRPC rather than HTTP.
     pub is_grpc: bool,
+    /// The configured headers whose values are not ASCII. The library sends only the others.
+    pub non_ascii_headers: HeaderMap,
     /// The timeout for one export.
     pub timeout: Duration,
     /// How long spans are buffered to form a batch. They are lost if the node is killed during that time.
@@ -126,6 +132,7 @@ impl EnvReader<'_> {
         Some(TraceSettings {
             endpoint,
             is_grpc,
+            non_ascii_headers: self.non_ascii_headers(),
             timeout: Duration::from_millis(timeout_ms),
             delay: Duration::from_millis(self.read_number("OTEL_BSP_SCHEDULE_DELAY", 1000)),
             most_waiting: usize::try_from(self.read_number("OTEL_BSP_MAX_QUEUE_SIZE", 2048))
@@ -175,6 +182,17 @@ impl EnvReader<'_> {
         is_insecure.is_ok_and(|value| value.trim().eq_ignore_ascii_case("false"))
     }
 
+    /// As in the library, an empty list for traces also overrides the general one.
+    fn non_ascii_headers(&self) -> HeaderMap {
+        let [for_traces, general] = HEADERS_ENV_VARS;
+        let pairs = (self.get)(for_traces).or_else(|_| (self.get)(general));
+        let pairs = pairs.unwrap_or_default();
+        let headers = pairs.split(',').filter_map(parse_header);
+        headers
+            .filter(|(_, value)| !value.as_bytes().is_ascii())
+            .collect()
+    }
+
     fn has_scheme(&self, name: &str) -> bool {
         (self.get)(name).is_ok_and(|value| value.contains("://"))
     }
@@ -208,10 +226,7 @@ impl EnvReader<'_> {
                 .split_terminator(',')
                 .any(|pair| !is_valid_pair(pair, is_header))
             {
-                let why = match is_header {
-                    true => "expected comma-separated KEY=VALUE pairs in printable ASCII",
-                    false => "expected comma-separated KEY=VALUE pairs",
-                };
+                let why = "expected comma-separated KEY=VALUE pairs";
                 self.useless
                     .push(format!("{name} is partly ignored: {why}"));
             }
@@ -227,13 +242,20 @@ impl EnvReader<'_> {
 }
 
 fn is_valid_pair(pair: &str, is_header: bool) -> bool {
-    let Some((key, value)) = pair.split_once('=') else {
-        return pair.trim().is_empty();
-    };
-    let value = percent_decode_str(value.trim()).decode_utf8_lossy();
-    let is_valid =
-        || key.trim().parse::<HeaderName>().is_ok() && HeaderValue::from_str(&value).is_ok();
-    !is_header || is_valid()
+    match is_header {
+        _ if pair.trim().is_empty() => true,
+        true => parse_header(pair).is_some(),
+        false => pair.contains('='),
+    }
+}
+
+/// Parses `KEY=VALUE`, whose value may be percent-encoded UTF-8.
+fn parse_header(pair: &str) -> Option<(HeaderName, HeaderValue)> {
+    let (name, value) = pair.split_once('=')?;
+    let value = value.trim();
+    let decoded = percent_decode_str(value).decode_utf8();
+    let value = HeaderValue::from_bytes(decoded.as_deref().unwrap_or(value).as_bytes());
+    Some((name.trim().parse().ok()?, value.ok()?))
 }
 
 /// Parses an address into a URL and its port. A bare `HOST:PORT` is accepted.
@@ -348,7 +370,7 @@ mod tests {
             (TIMEOUT_ENV_VARS[0], "0"),
             ("OTEL_BSP_MAX_QUEUE_SIZE", "-1"),
             ("OTEL_EXPORTER_OTLP_HEADERS", "api-key"),
-            ("OTEL_EXPORTER_OTLP_HEADERS", "team=Zo%C3%AB"),
+            ("OTEL_EXPORTER_OTLP_HEADERS", "team=a%0Ab"),
             ("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip"),
             ("OTEL_EXPORTER_OTLP_CERTIFICATE", "/ca.crt"),
             ("OTEL_SDK_DISABLED", "yes"),
