@@ -90,6 +90,23 @@ def test_what_a_stopped_server_has_left_goes_to_a_bucket(buckets, start, tmp_pat
     assert tasks(start(home=tmp_path / "restored")) == expected
 
 
+def test_google_cloud_storage_needs_only_the_xml_api(buckets, start, tmp_path, monkeypatch):
+    """That API is compatible with S3's. Without OAuth, the command contacts no other server."""
+    account = {"gcs_base_url": buckets.environment["AWS_ENDPOINT_URL"], "disable_oauth": True}
+    account |= {"client_email": "", "private_key": "", "private_key_id": ""}
+    monkeypatch.setitem(buckets.environment, "GOOGLE_SERVICE_ACCOUNT_KEY", json.dumps(account))
+    monkeypatch.setitem(buckets.environment, "GOOGLE_ALLOW_HTTP", "true")
+    server = start()
+    for deleted, payload in enumerate(["one", "two"]):
+        submit(buckets, server, payload)
+        answer = run(buckets, "backup", "--to", "gs://backups/a", "--keep", 1, "-a", f"127.0.0.1:{server.port}")
+        assert answer["deleted"] == deleted
+        # Names have whole seconds.
+        time.sleep(1 - deleted)
+    assert [f"gs://backups/{name}" for name in buckets.names("backups")] == [answer["file"]]
+    assert run(buckets, "restore", "gs://backups/a", "--data-dir", tmp_path / "restored")["live_tasks"] == 2
+
+
 def test_a_bucket_that_refuses_is_told_and_tried_again(buckets, start, tmp_path):
     server = start()
     submit(buckets, server, "one")

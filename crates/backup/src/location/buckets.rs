@@ -109,12 +109,9 @@ fn s3_builder_without_checksum() -> AmazonS3Builder {
 fn open_gcs(url: &Url) -> OpenResult {
     tls::install_default_provider();
     let endpoints = [GoogleConfigKey::BaseUrl];
-    open_with!(
-        GoogleCloudStorageBuilder::from_env(),
-        GoogleConfigKey,
-        endpoints,
-        url
-    )
+    // Bulk deletion uses the JSON API, which some compatible servers and proxies lack.
+    let builder = GoogleCloudStorageBuilder::from_env().with_disable_bulk_delete(true);
+    open_with!(builder, GoogleConfigKey, endpoints, url)
 }
 
 fn open_azure(url: &Url) -> OpenResult {
