@@ -157,6 +157,64 @@ async fn progress_shows_on_all_nodes_and_costs_no_log_entry() {
     assert_eq!(lost.code(), Code::FailedPrecondition);
 }
 
+/// Claims a new task on a node.
+async fn claimed(mut api: Api) -> Task {
+    api.submit(asked()).await.unwrap();
+    let request = GetNextTaskRequest {
+        queue: "q".into(),
+        override_timeout: 600,
+        ..Default::default()
+    };
+    api.claim(request).await.unwrap().unwrap()
+}
+
+fn extension(held: &Task, done: Option<i64>) -> ExtendTaskRequest {
+    ExtendTaskRequest {
+        only_progress: false,
+        progress: done.and_then(|done| said(held, done).progress),
+        ..said(held, 0)
+    }
+}
+
+#[tokio::test(flavor = "current_thread")]
+async fn a_report_in_flight_does_not_replace_the_progress_of_a_later_extension() {
+    let cluster = Cluster::start_with_stable_leader(3).await;
+    cluster.wait_for_newest_version().await;
+    for node in 1..=3 {
+        let mut api = cluster.api(node);
+        let held = claimed(api.clone()).await;
+        let mut same_connection = api.clone();
+        let (reported, extended) = tokio::join!(
+            biased;
+            same_connection.extend(said(&held, 2)),
+            api.extend(extension(&held, Some(7)))
+        );
+        reported.and(extended).unwrap();
+        let task = api.extend(extension(&held, None)).await.unwrap().unwrap();
+        assert_eq!(task.progress.unwrap().done, 7, "node {node}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_extension_replaces_an_earlier_report_on_all_nodes() {
+    let cluster = Cluster::start_with_stable_leader(3).await;
+    cluster.wait_for_newest_version().await;
+    let (mut first, mut other) = (cluster.api(1), cluster.api(2));
+    let (held, marker) = (claimed(first.clone()).await, claimed(first.clone()).await);
+    // Reports are broadcast in order, so one for another task shows when the extension's has arrived.
+    for (request, marked) in [(said(&held, 2), 1), (extension(&held, Some(7)), 2)] {
+        first.extend(request).await.unwrap();
+        first.extend(said(&marker, marked)).await.unwrap();
+        wait_until("the other node has the reports", async || {
+            let task = other.get(&marker.uuid).await.ok()??;
+            (task.progress?.done == marked).then_some(())
+        })
+        .await;
+    }
+    let task = other.extend(extension(&held, None)).await.unwrap().unwrap();
+    assert_eq!(task.progress.unwrap().done, 7);
+}
+
 /// Completes what comes, at once.
 async fn work(mut worker: Worker) {
     worker.send(credit(100_000)).await;

@@ -71,6 +71,13 @@ impl ProgressReports {
         }
     }
 
+    fn has_newer(&self, uuid: Uuid, at_ns: i64) -> bool {
+        let known = self.known.lock();
+        known
+            .get(&uuid)
+            .is_some_and(|known| known.said.at_ns > at_ns)
+    }
+
     fn take_unsent(&self) -> Vec<SaidProgress> {
         let mut known = self.known.lock();
         let untold = known.values_mut().filter(|report| report.is_untold);
@@ -100,10 +107,19 @@ impl Node {
     /// As [`Node::read`].
     pub async fn report_progress(&self, said: Extend) -> Result<Outcome, NodeError> {
         let target = said.target.as_ref();
+        // Recording the report before the read lets an extension that arrives meanwhile replace it.
+        let local = self.read_local(|view| lookup::find_in_flight(view, target));
+        let early = local
+            .ok()
+            .and_then(|found| self.record_progress(&found, said.progress.clone()));
         let found = self
             .read(|view| lookup::find_in_flight(view, target))
             .await?;
-        Ok(self.record_progress(found, said.progress))
+        // Recording it again keeps an extension that arrived before it from hiding it.
+        if !early.is_some_and(|(uuid, at_ns)| self.reports.has_newer(uuid, at_ns)) {
+            self.record_progress(&found, said.progress);
+        }
+        Ok(found)
     }
 
     /// Like `report_progress`, for a task that this node delivered to the worker, so that the local state has the
@@ -113,24 +129,28 @@ impl Node {
     /// As [`Node::read_local`].
     pub fn report_progress_local(&self, said: Extend) -> Result<Outcome, NodeError> {
         let found = self.read_local(|view| lookup::find_in_flight(view, said.target.as_ref()))?;
-        Ok(self.record_progress(found, said.progress))
+        self.record_progress(&found, said.progress);
+        Ok(found)
     }
 
-    fn record_progress(&self, found: Outcome, progress: Option<Progress>) -> Outcome {
-        if let Outcome::Task(Some(task)) = &found {
-            let said = SaidProgress {
-                uuid: Bytes::copy_from_slice(task.uuid.as_bytes()),
-                attempt: task.attempt,
-                progress,
-                at_ns: self.clock.now().wall_ns,
-            };
-            self.reports.record(said, true);
-        }
-        found
+    /// Records a report if its task was found, and returns the task's uuid with the report's timestamp.
+    fn record_progress(&self, found: &Outcome, progress: Option<Progress>) -> Option<(Uuid, i64)> {
+        let Outcome::Task(Some(task)) = found else {
+            return None;
+        };
+        let at_ns = self.clock.now().wall_ns;
+        let said = SaidProgress {
+            uuid: Bytes::copy_from_slice(task.uuid.as_bytes()),
+            attempt: task.attempt,
+            progress,
+            at_ns,
+        };
+        self.reports.record(said, true);
+        Some((task.uuid, at_ns))
     }
 
     /// Adds the last reported progress to an extension that has none, so that the extension persists it. An extension's own
-    /// progress replaces the report.
+    /// progress replaces the report, if this node has received it.
     pub fn attach_progress(&self, extend: &mut Extend) {
         let Some(target) = &extend.target else {
             return;
@@ -138,12 +158,19 @@ impl Node {
         let mut known = self.reports.known.lock();
         if !known.is_empty()
             && let Ok(uuid) = Uuid::from_slice(&target.uuid)
-            && let Some(report) = known.get(&uuid)
+            && let Some(report) = known.get_mut(&uuid)
             && report.said.attempt == target.attempt
         {
             match extend.progress {
-                Some(_) => drop(known.remove(&uuid)),
                 None => extend.progress.clone_from(&report.said.progress),
+                Some(_) if report.said.progress.is_none() => {}
+                // Broadcast a tombstone, which supersedes the other nodes' copies.
+                Some(_) => {
+                    report.said.progress = None;
+                    report.said.at_ns += 1;
+                    report.is_untold = true;
+                    self.reports.has_news.notify_one();
+                }
             }
         }
     }
