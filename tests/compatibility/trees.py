@@ -71,6 +71,9 @@ def adapt(name: str, content: bytes) -> bytes:
     if name.startswith("clients/rust/tests/"):
         # Today's Cargo puts a test three directories deeper.
         content = content.replace(b"test.parent().unwrap().parent().unwrap()", b"test.ancestors().nth(5).unwrap()")
+    if name == "clients/ruby/test/support/adapter.rb" and b"def step_log" in content:
+        # The rows of task logs wait for a dead task. Sidekiq's 25 retries would take half of their timeout.
+        return content.replace(b"retry_in { 1 }", b"retry_in { Corndogs::Sidekiq.current_task.last_attempt? ? :kill : 1 }")
     if name == "tests/clients/proxy.py":
         # Tests check the flag as soon as their client has the response, so it must be set first.
         send, flag = b"                target.sendall(data)\n", b"                self.is_used |= is_answer\n"
