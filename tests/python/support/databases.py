@@ -35,7 +35,7 @@ class Postgres:
             shutil.chown(self.home, USER)
         (self.port,) = free_ports(1)
         command = [PROGRAMS / "initdb", "-D", self.data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"]
-        subprocess.run(command, user=USER, cwd=self.home, check=True, capture_output=True)
+        subprocess.run(command, user=USER, cwd=self.home, check=True, stdout=subprocess.DEVNULL)
         trust = (self.data / "pg_hba.conf").read_text(encoding="utf-8")
         for name, content in {**(files or {}), "pg_hba.conf": "\n".join([*rules, trust]).encode()}.items():
             self.write_file(name, content)
