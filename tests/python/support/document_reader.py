@@ -73,7 +73,7 @@ NOT_RUN = {
     ("tests/README.md", "CORNDOGS_TEST_KUBECONFIG="): "it needs a Kubernetes cluster",
     ("tests/README.md", "kind create cluster"): "the same",
     ("tests/README.md", "export CORNDOGS_TEST_KUBECONFIG"): "the same",
-    ("docs/design/performance.md", "cargo run --release -- run &"): "it measures the project",
+    ("docs/design/performance.md", "corndogs bench lifecycle"): "it measures the project",
     ("docs/operations/autoscaling.md", "- type: external-push"): "test_keda.py does what it says",
     ("clients/go/README.md", "package main"): "test_go.py runs it",
     ("clients/rust/README.md", "use corndogs_client"): "`cargo test` compiles it",
