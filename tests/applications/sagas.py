@@ -49,6 +49,11 @@ class FaultyDriver(BranchDriver):
             self.start_worker()
         return events
 
+    def on_end(self, run: BranchRun) -> None:
+        super().on_end(run)
+        history = self.trial.call("GetTaskHistory", uuid=run.uuid)["transitions"]
+        run.interrupted = {(run.uuid, int(each["attempt"])) for each in history if each["kind"] in ("timed_out", "released")}
+
 
 def plan(seed: int, client: str) -> list[BranchRun]:
     chance, runs = random.Random(seed), []

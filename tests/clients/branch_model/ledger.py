@@ -3,6 +3,7 @@
 from collections import Counter
 from dataclasses import dataclass, field
 
+from step_model.driver import attempt_of
 from step_model.generator import value_of
 from step_model.run import Run
 
@@ -60,7 +61,7 @@ class BranchRun(Run):
 
     def _wrong_list(self):
         arrange = tuple if self.program.keeps_order else frozenset
-        lists = {arrange(each.get("value") or ()) for each in self.prompts if "key" not in each}
+        lists = {arrange(each.get("value") or ()) for each in self._decisive_prompts() if "key" not in each}
         if len(lists) > 1:
             yield f"the runs saw different lists: {lists}"
         for items in lists if self.program.keeps_order and self.saved else ():
@@ -68,6 +69,13 @@ class BranchRun(Run):
             names = [name for name in map(self.program.pushes.get, items) if not name.startswith("signal")]
             if names != [name for name in self.saved if name in names]:
                 yield f"the list {items} differs from the server's order"
+
+    def _decisive_prompts(self):
+        """An interruption ends branches early, so the list is partial. That matters only if the attempt acts on it."""
+        last_effects = {attempt_of(each): at for at, each in enumerate(self.prompts) if "key" in each}
+        for at, each in enumerate(self.prompts):
+            if attempt_of(each) not in self.interrupted or at < last_effects.get(attempt_of(each), 0):
+                yield each
 
 
 def cancel_points(program):
