@@ -56,7 +56,7 @@ impl Job {
     /// Returns a job whose steps and waits run although the task is canceled. Use it for compensations and cleanup.
     #[must_use]
     pub fn uncancelable(&self) -> Self {
-        self.journal.protect(true);
+        self.journal.enter_uncancelable();
         let mut job = self.clone();
         job.options.is_uncancelable = true;
         job
@@ -170,7 +170,7 @@ impl Job {
         self.admit(name, self.journal.knows(name)).await?;
         self.journal.reserve(&format!("{name}/start"))?;
         let wait = self.to_wait(child.clone())?;
-        let operation = Operation::new(&self.journal, name, Vec::new());
+        let operation = self.operation(name, Vec::new());
         match operation.run(pin!(operation.start(wait))).await? {
             Some(step) => Err(self.journal.raise(&step, Error::Canceled)),
             None => Ok(child),
@@ -207,7 +207,7 @@ impl Job {
         }
         self.admit(name, journal.has_value(name)).await?;
         journal.reserve(name)?;
-        let operation = Operation::new(journal, name, names(&waits)).into_race();
+        let operation = self.operation(name, names(&waits)).into_race();
         let wait = operation.run(pin!(operation.race(&waits))).await?;
         journal.check_winner(&wait.name)?;
         Winner::of(journal, wait)
@@ -288,7 +288,7 @@ impl Job {
         request: impl FnOnce() -> SaveStepRequest,
     ) -> Result<Step, Error> {
         self.journal.protect(self.options.is_uncancelable);
-        let operation = Operation::new(&self.journal, name, vec![name.to_owned()]);
+        let operation = self.operation(name, vec![name.to_owned()]);
         let body = pin!(async {
             let mut request = request();
             request.set_order(self.journal.step_order(false));
@@ -328,9 +328,13 @@ impl Job {
             }
         }
         self.journal.reserve(name)?;
-        let operation = Operation::new(&self.journal, name, names(waits));
+        let operation = self.operation(name, names(waits));
         operation.run(pin!(operation.wait(waits))).await?;
         Ok(operation)
+    }
+
+    fn operation<'a>(&'a self, name: &'a str, names: Vec<String>) -> Operation<'a> {
+        Operation::new(&self.journal, name, names, self.options.is_uncancelable)
     }
 
     async fn admit(&self, name: &str, has_begun: bool) -> Result<(), Error> {

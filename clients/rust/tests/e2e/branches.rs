@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use corndogs_client::{Error, Job, Outcome, Submit, TestRun, Worker};
+use corndogs_client::{Client, Error, Job, Outcome, Submit, TestRun, Worker};
 use futures::channel::oneshot;
 use futures::poll;
 use tokio::time::{Instant, sleep, timeout};
@@ -123,6 +123,30 @@ async fn a_retried_unprotected_compensation_runs_after_ten_rejections() {
     };
     test_run().at(DAY).cancel().run(handler).await.unwrap_err();
     assert_eq!(calls.all()[9..], ["rejected", "undo"]);
+}
+
+#[tokio::test]
+async fn a_caught_error_postpones_a_cancellation_beyond_concurrent_uncancelable_steps() {
+    static CALLS: Calls = Calls(Mutex::new(Vec::new()));
+    async fn book(job: Job, client: Client) -> Result<Outcome, Error> {
+        job.handle_cancel();
+        let second = Duration::from_secs(1);
+        _ = job.wait::<()>("approval", Some(second)).await;
+        let undo = job.uncancelable();
+        let cancel = || async { client.cancel(job.task()).await.map(drop) };
+        tokio::try_join!(undo.step("hotel", cancel), CALLS.step(&undo, "flight"))?;
+        CALLS.step(&job, "refund").await.map(|()| Outcome::Done)
+    }
+    let cluster = Cluster::start(1).await;
+    let (client, operator) = (cluster.client(), cluster.client());
+    let trip = async {
+        let task = client.submit("trips", &7).keep_result().send().await;
+        _ = client.result(task.unwrap().uuid, PATIENCE).await;
+    };
+    let handler = move |job| book(job, operator.clone());
+    let worker = Worker::new(client.clone(), "trips");
+    worker.run_until(trip, handler).await.unwrap();
+    assert_eq!(CALLS.all(), ["flight", "refund"]);
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use super::{Journal, State, current_step};
 use crate::Error;
 use crate::proto::{OnCancel, Step, Wait};
 use crate::steps::ledger::{BRANCHES, UNPROTECTED};
-use crate::steps::roster::Phase;
+use crate::steps::roster::{Entry, Phase};
 use crate::steps::store::MAX_VALUES;
 
 /// A late branch may retry its forward step a few times, and must stay stopped.
@@ -64,14 +64,27 @@ impl Journal {
         ledger.value(name).is_some_and(|step| step.number < limit)
     }
 
-    /// Records a call of `Job::uncancelable`, or an operation of such a job, which the handler may have made in advance.
+    /// Records a call of `Job::uncancelable`.
+    pub fn enter_uncancelable(&self) {
+        self.protect_beside(|_| true);
+    }
+
+    /// Records an operation of such a job, which the handler may have made in advance. Other uncancelable operations
+    /// are no evidence of another branch, because they may belong to the same compensation.
     pub fn protect(&self, is_uncancelable: bool) {
-        if is_uncancelable && current_step().is_none() && !self.is_strict() {
+        if is_uncancelable {
+            self.protect_beside(|entry| !entry.is_uncancelable);
+        }
+    }
+
+    fn protect_beside(&self, is_other_branch: impl Fn(&Entry) -> bool) {
+        if current_step().is_none() && !self.is_strict() {
             let state = &mut *self.state();
             state.guesses.is_protected |= state.cancel.was_raised;
             state.guesses.warn_if_stopped();
             for caught in state.ledger.unreported.values_mut() {
-                caught.is_protected |= state.has_order && !state.roster.entries.is_empty();
+                caught.is_protected |=
+                    state.has_order && state.roster.entries.values().any(&is_other_branch);
             }
         }
     }

@@ -88,7 +88,7 @@ impl Journal {
                 "a step did not run, because its task is already suspended"
             );
         }
-        let operation = Operation::new(self, name, vec![name.to_owned()]);
+        let operation = Operation::new(self, name, vec![name.to_owned()], options.is_uncancelable);
         let body = pin!(async {
             let mut work = Some(work);
             loop {
