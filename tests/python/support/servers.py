@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import random
+import shutil
 import signal
 import socket
 import subprocess
@@ -221,19 +222,29 @@ class Cluster:
         return all([is_ready(self.processes[node], self.http_ports[node]) for node in nodes])
 
 
+def delete_data(directories):
+    """Each node preallocates its log, so the data of all tests would take about 20 GB. The nodes' stderr is kept."""
+    for directory in directories:
+        shutil.rmtree(directory, ignore_errors=True)
+
+
 @pytest.fixture
 def start(tmp_path_factory):
     """Starts servers. They are stopped after the test, and must exit with code 0."""
-    servers = []
+    servers, own_homes = [], []
 
     def start_server(*options, home=None, clock=None):
-        server = Server(home or tmp_path_factory.mktemp("server"), *options, clock=clock)
+        if home is None:
+            home = tmp_path_factory.mktemp("server")
+            own_homes.append(home)
+        server = Server(home, *options, clock=clock)
         servers.append(server)
         return server
 
     yield start_server
     codes = [server.stop() for server in servers]
     assert codes == [0] * len(servers)
+    delete_data(home / "data" for home in own_homes)
 
 
 @pytest.fixture
@@ -259,3 +270,4 @@ def cluster(tmp_path_factory):
     yield nodes
     running = len(nodes.processes)
     assert nodes.stop() == [0] * running
+    delete_data(nodes.home.glob("node?"))
