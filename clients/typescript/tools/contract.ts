@@ -72,7 +72,9 @@ function say(said: object): void {
 }
 
 async function wait({ signal, task }: Job, stays: boolean): Promise<void> {
-  signal.addEventListener("abort", () => say({ event: "cancelled", task: task.uuid }));
+  const cancelled = () => say({ event: "cancelled", task: task.uuid });
+  if (signal.aborted) cancelled();
+  else signal.addEventListener("abort", cancelled);
   while (!Atomics.load(go, 0)) await sleep(20, undefined, stays ? {} : { signal });
 }
 

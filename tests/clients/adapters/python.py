@@ -217,8 +217,10 @@ async def report(step: dict[str, Any]) -> None:
 
 async def log(step: dict[str, Any]) -> None:
     for number in range(step.get("times", 1)):
+        # Only between lines, so that a cancellation cannot end the handler between one line and a following `stay`.
+        if number:
+            await asyncio.sleep(0)
         logging.getLogger("contract").info("%s %d", step["text"], number)
-        await asyncio.sleep(0)
 
 
 class MaskingFormatter(logging.Formatter):
