@@ -115,7 +115,8 @@ macos() {
             { echo "error: first run: rustup target add $triple" >&2 && return 1; }
         PATH=$tools/rust-$version/bin:$PATH
     fi
-    CC_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
+    # The cc crate takes this stub for MSVC, for which mimalloc builds as C++.
+    CC_aarch64_apple_darwin=true CXX_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
         cargo check --locked --target $triple --target-dir "$tools" "${quick_packages[@]}" --bins --tests
 }
 
