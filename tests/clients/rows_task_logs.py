@@ -3,6 +3,7 @@
 import re
 import signal
 import threading
+import time
 
 import grpc
 from features import needs
@@ -34,6 +35,19 @@ def row_103_a_failure_carries_the_last_progress(trial: Trial) -> None:
     trial.worker()
     uuid = trial.submit({"do": "report", "times": 7, "s": 0}, FAIL, maxAttempts=1)
     assert trial.ends(uuid, "dead")["task"].get("progress") == {"done": "7", "total": "7", "text": "rows"}
+
+
+@needs("last_progress")
+def row_103_the_last_progress_outlasts_a_failover_without_a_stream(trial: Trial) -> None:
+    gate = trial.gate()
+    gate.reject_streams()
+    worker = trial.worker(gate.address)
+    uuid = trial.submit(WAIT, {"do": "report", "times": 1, "s": 0}, FAIL, maxAttempts=1)
+    worker.wait("begun", uuid)
+    refuse_streams, outage_end = gate.refuse, time.monotonic() + 3
+    gate.refuse = lambda call: refuse_streams(call) or (time.monotonic() < outage_end and grpc.StatusCode.UNAVAILABLE)
+    worker.do("go")
+    assert trial.ends(uuid, "dead")["task"].get("progress") == {"done": "1", "total": "1", "text": "rows"}
 
 
 @needs_logs

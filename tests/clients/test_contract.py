@@ -83,6 +83,7 @@ SLOW_ROWS = {
     rows_streams.row_03_a_silent_link_is_left,
     rows_streams.row_14_a_silent_node_is_left,
     rows_streams.row_16_a_later_refusal_is_said_and_passes,
+    rows_task_logs.row_103_the_last_progress_outlasts_a_failover_without_a_stream,
     rows_tasks.row_11_blocked_worker_releases_tasks_in_transit,
     rows_tasks.row_18_a_handler_that_blocks_keeps_its_lease,
     rows_tasks.row_18_a_lease_counts_from_before_the_request,

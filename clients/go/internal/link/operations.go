@@ -11,8 +11,8 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
-// How long a failure waits for a unary call with its last progress.
-const lastProgressFor = 5 * time.Second
+// How long a failure waits for a unary call with its last progress. It outlasts a failover.
+const lastProgressFor = 10 * time.Second
 
 // pendingOperation is an operation that is waiting for its response.
 type pendingOperation struct {

@@ -21,8 +21,8 @@ log = logs.logger()
 _FIRST_PAUSE_S = 0.05
 _MAX_PAUSE_S = 2.0
 _REMIND_S = 60.0
-# How long the last progress may delay a failure, if they cannot share a message.
-_PROGRESS_S = 2.0
+# How long the last progress may delay a failure, if they cannot share a message. It outlasts a failover.
+_PROGRESS_S = 10.0
 
 
 def is_permanent(error: errors.CorndogsError) -> bool:

@@ -27,8 +27,8 @@ import type { TaskLogs } from "./task-logs.js";
 const LOST = "the task was canceled, or its lease was lost";
 
 const PROGRESS_INTERVAL_MS = 1000;
-/** How long a failure may wait for the last progress to be stored. */
-const LAST_PROGRESS_MS = 2000;
+/** How long a failure may wait for the last progress to be stored. It outlasts a failover. */
+const LAST_PROGRESS_MS = 10_000;
 /** The backoff while a queue or the server's disk is full. */
 const FULL_FIRST_MS = 50;
 const FULL_MAX_MS = 2000;

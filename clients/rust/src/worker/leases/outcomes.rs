@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 
-use super::{HeldTask, PROGRESS_INTERVAL};
+use super::HeldTask;
 use crate::convert::{to_s, truncate_utf8};
 use crate::failure::{MAX_MESSAGE_BYTES, MAX_RETRY_S};
 use crate::proto::work_act::Act;
@@ -22,6 +22,8 @@ use crate::{Error, Failure, Submit, Task, task_context};
 /// The maximum number of tasks that one completion submits.
 const MAX_NEXT_TASKS: usize = 1000;
 const RESEND_DELAY: Duration = Duration::from_millis(100);
+/// How long the last progress may delay a failure. It outlasts a failover.
+const LAST_PROGRESS_WAIT: Duration = Duration::from_secs(10);
 
 impl HeldTask {
     pub(super) async fn report(&self, outcome: Outcome) -> TaskEnd {
@@ -214,7 +216,10 @@ impl HeldTask {
         let mut request = extend_request(&self.task, self.session.settings.lease);
         request.progress = Some(progress.into());
         let act = Act::Extend(request);
-        _ = self.session.send(&self.task, &act, PROGRESS_INTERVAL).await;
+        _ = self
+            .session
+            .send(&self.task, &act, LAST_PROGRESS_WAIT)
+            .await;
     }
 
     /// Releases an unfinished task, unless its lease is lost.
