@@ -7,7 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/name: corndogs
     app.kubernetes.io/instance: corndogs
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 spec:
   serviceName: corndogs-peers
   replicas: 3
@@ -45,7 +45,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: corndogs
-          image: corndogs:0.7.0
+          image: corndogs:0.8.0
           imagePullPolicy: IfNotPresent
           args:
             - run

@@ -1,4 +1,4 @@
 package wire
 
 // Version is the module's version, which equals the server's version in Cargo.toml.
-const Version = "0.7.0"
+const Version = "0.8.0"

@@ -16,7 +16,7 @@ from .stream import Holder, Response, Server, Stream
 
 log = logs.logger()
 
-_CLIENT = "python/0.7.0"
+_CLIENT = "python/0.8.0"
 _TOO_OLD = "gather: submitting several tasks on completion is not supported: this server, or another node of its cluster, is too old"
 
 Prefetch = int | Literal["auto"]

@@ -14,7 +14,7 @@ import yaml
 from chart import CHART, RELEASE, helm_program
 from servers import ROOT
 
-EARLIER_RELEASE = os.environ.get("CORNDOGS_TEST_EARLIER_RELEASE") or "0e8b93e7"
+EARLIER_RELEASE = os.environ.get("CORNDOGS_TEST_EARLIER_RELEASE") or "5f4fbe97"
 # Its chart has no hooks, and keeps the credentials in its manifest.
 RELEASE_0_1_0 = "08efa797"
 OWNER_LABEL = "corndogs.test/owned"

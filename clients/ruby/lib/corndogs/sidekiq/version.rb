@@ -2,6 +2,6 @@
 
 module Corndogs
   module Sidekiq
-    VERSION = "0.7.0"
+    VERSION = "0.8.0"
   end
 end
