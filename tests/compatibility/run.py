@@ -13,7 +13,9 @@ from results import OUTCOMES, PartError, Results, read_exclusions
 from runners import capture, run_go, run_libtest, run_node, run_pytest
 from trees import CURRENT, ROOT, TYPESCRIPT, Release, current_binary, link, output
 
-PREVIOUS_RELEASE = "0e8b93e7"
+PREVIOUS_RELEASE = "5f4fbe97"
+# Later nodes don't serve at its cluster version, 1, so it has no rolling upgrade.
+FIRST_RELEASE = "8b44db48"
 SIDEKIQ_TESTS = "tests/python/languages/test_sidekiq.py"
 CONTRACT = "tests/clients"
 PYTHON_TESTS = "clients/python/tests"
@@ -167,6 +169,8 @@ def main() -> int:
     summary, failures = [row("part", *OUTCOMES, "seconds")], []
     for part in arguments.parts:
         if part in REQUIRED_PATHS and not release.existing(REQUIRED_PATHS[part]):
+            continue
+        if (part, commit) == ("upgrade", FIRST_RELEASE):
             continue
         start = time.monotonic()
         results = Results(release.home / f"{part}.txt", commit)

@@ -54,7 +54,7 @@ def _modes(call: Method) -> list[str]:
     return ["stream" if is_stream else "unary" for is_stream in (call.client_streaming, call.server_streaming)]
 
 
-def _is_in_oneof(field: Field) -> bool:
+def is_in_oneof(field: Field) -> bool:
     # protoc represents `optional` as a oneof with one field.
     return field.HasField("oneof_index") and not field.proto3_optional
 
@@ -85,7 +85,7 @@ def _public_parts(protocol: FileDescriptorSet) -> dict[str, str]:
 
 
 def _declaration(message: Message, field: Field) -> str:
-    oneof = f" in oneof {message.oneof_decl[field.oneof_index].name}" if _is_in_oneof(field) else ""
+    oneof = f" in oneof {message.oneof_decl[field.oneof_index].name}" if is_in_oneof(field) else ""
     return f"{label(field)}{field.type_name or kind(field)} {field.json_name} = {field.number}{oneof}"
 
 
@@ -136,6 +136,6 @@ def _encoding(name: str, definition: Message | Enum, released: set[int]) -> dict
     parts = {}
     for field in sorted(definition.field, key=lambda field: field.number):
         if field.number in released:
-            oneof = first.setdefault(field.oneof_index, field.number) if _is_in_oneof(field) else None
+            oneof = first.setdefault(field.oneof_index, field.number) if is_in_oneof(field) else None
             parts[f"{name} field {field.number}"] = label(field) + kind(field) + (f" in oneof {oneof}" if oneof else "")
     return parts

@@ -13,6 +13,12 @@ from protocol_breaks import find_breaks
 
 ROOT = Path(__file__).resolve().parents[3]
 RELEASED = Path(__file__).with_name("released.binpb")
+# The exact changes since the last release. Its messages can still be decoded; the changelog describes their effects.
+DELIBERATE_BREAKS = {
+    ".corndogs.v1alpha1.BulkTarget.max_tasks: was `int64 maxTasks = 3`, is `optional int64 maxTasks = 3`",
+    ".corndogs.v1alpha1.IfPartFails.IF_PART_FAILS_RUN: was `0`, is `3`",
+    ".corndogs.v1alpha1.UpdateTaskRequest.priority: was `int64 priority = 8`, is `optional int64 priority = 8`",
+}
 
 
 def compile_directory(directory: Path) -> FileDescriptorSet:
@@ -34,10 +40,14 @@ def load_released() -> FileDescriptorSet:
     return FileDescriptorSet.FromString(RELEASED.read_bytes())
 
 
+def accidental_breaks(protocol: FileDescriptorSet) -> list[str]:
+    return [found for found in find_breaks(load_released(), protocol) if found not in DELIBERATE_BREAKS]
+
+
 def store_release(commit: str) -> None:
     """Rejects an incompatible release, so that the stored protocol also covers the earlier ones."""
     release = compile_commit(commit)
-    if breaks := find_breaks(load_released(), release):
+    if breaks := accidental_breaks(release):
         sys.exit("\n".join([f"error: {commit} breaks the stored protocol", *breaks]))
     RELEASED.write_bytes(release.SerializeToString(deterministic=True))
 

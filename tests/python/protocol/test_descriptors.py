@@ -2,8 +2,8 @@
 
 import pytest
 from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet
-from protocol_breaks import calls, find_breaks, kind, label, signature
-from released_protocol import ROOT, compile_directory, load_released
+from protocol_breaks import calls, is_in_oneof, kind, label, signature
+from released_protocol import ROOT, accidental_breaks, compile_directory
 
 # `message: name number [type], …`; the type is string if none is given.
 ORIGINAL_MESSAGES = """
@@ -12,7 +12,8 @@ Task: timeout 7 int64, payload 8 bytes, priority 9 int64
 SubmitTaskRequest: queue 1, current_state 2, auto_target_state 3, timeout 4 int64, payload 5 bytes, priority 6 int64
 GetTaskStateByIDRequest: uuid 1, queue 2
 GetNextTaskRequest: queue 1, current_state 2, override_timeout 3 int64, override_current_state 4, override_auto_target_state 5
-UpdateTaskRequest: uuid 1, queue 2, current_state 3, auto_target_state 4, timeout 5 int64, new_state 6, payload 7 bytes, priority 8 int64
+UpdateTaskRequest: uuid 1, queue 2, current_state 3, auto_target_state 4, timeout 5 int64, new_state 6, payload 7 bytes
+UpdateTaskRequest: priority 8 optional int64
 CompleteTaskRequest: uuid 1, queue 2, current_state 3
 CancelTaskRequest: uuid 1, queue 2, current_state 3
 CleanUpTimedOutRequest: at_time 1 int64, queue 2
@@ -78,14 +79,14 @@ def type_of(message: DescriptorProto, field: FieldDescriptorProto) -> str:
 
 def tabulate(file: FileDescriptorProto) -> dict[str, set[str]]:
     def cell(message: DescriptorProto, field: FieldDescriptorProto) -> str:
-        written = type_of(message, field) + " in a oneof" * field.HasField("oneof_index")
+        written = type_of(message, field) + " in a oneof" * is_in_oneof(field)
         return f"{field.name} {field.number}" + ("" if written == "string" else f" {written}")
 
     return {message.name: {cell(message, field) for field in message.field} for message in file.message_type}
 
 
 def test_last_release_is_not_broken(protocol: FileDescriptorSet) -> None:
-    breaks = find_breaks(load_released(), protocol)
+    breaks = accidental_breaks(protocol)
     assert not breaks, "\n".join(["released programs and stored data depend on these parts:", *breaks])
 
 
