@@ -77,9 +77,7 @@ func ExampleClient_Gather() {
 		Album.Handle(worker, func(ctx context.Context, _ corndogs.None) (pages []string, err error) {
 			parts, err := corndogs.Parts[string](ctx)
 			for _, part := range parts {
-				if part.Err == nil {
-					pages = append(pages, part.Result)
-				}
+				pages = append(pages, part.Result)
 			}
 			return pages, err
 		})

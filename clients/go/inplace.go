@@ -59,6 +59,8 @@ type recordedTask struct {
 	running context.Context
 	// Whether another submit has returned the task.
 	hasDuplicate bool
+	// Whether it is a join that waits for a dead part, directly or not.
+	isBlocked bool
 }
 
 func (p *inPlace) do(ctx context.Context, call nodes.Call) (err error) {
@@ -216,6 +218,9 @@ func (p *inPlace) parts(join string) (parts []wire.Part) {
 		// Parts with the same unique key are one task.
 		if found.hasDuplicate && slices.ContainsFunc(parts, func(part wire.Part) bool { return part.UUID == task.UUID }) {
 			continue
+		}
+		if task.CurrentState == StateCompleted && !task.KeepResult {
+			found.Result, found.ResultMissing = nil, "it was submitted without keep_result"
 		}
 		parts = append(parts, wire.Part{
 			UUID: task.UUID, State: task.CurrentState, LastError: task.LastError, Result: found.Result, ResultMissing: found.ResultMissing,

@@ -96,6 +96,9 @@ func (h inPlaceHost) Warn(warning string) {
 
 func (h inPlaceHost) Attempt(task *memory.Task) memory.Ending {
 	uuid := task.Request.UUID
+	if state := h.stopAtFailedPart(task.Request); state != "" {
+		return memory.Ending{State: state}
+	}
 	known, err := h.worker.handlerOf(h.find(uuid).Task)
 	if err != nil {
 		return memory.Ending{State: StateDead, Err: err}
@@ -122,6 +125,30 @@ func (h inPlaceHost) Attempt(task *memory.Task) memory.Ending {
 	}
 }
 
+// stopAtFailedPart applies a join's IfPartFails. If the join must not run, it returns the state in which it stays.
+func (p *inPlace) stopAtFailedPart(join *wire.Submit) string {
+	cancels, runs, isBlocked := join.IfPartFails == wire.CancelIfPartFails, join.IfPartFails == wire.RunIfPartFails, false
+	for _, part := range p.parts(join.UUID) {
+		isDead := part.State == StateDead
+		if !runs && part.State == StateCanceled || cancels && isDead {
+			return p.change(join.UUID, func(found *wire.TaskDetails) {
+				found.Task.CurrentState, found.Task.LastError = StateDead, fmt.Sprintf("its part %s is %s", part.UUID, part.State)
+				if cancels {
+					found.Task.CurrentState, found.IsArchived = StateCanceled, true
+				}
+			}).CurrentState
+		}
+		isBlocked = isBlocked || isDead && !runs || p.find(part.UUID).isBlocked
+	}
+	if !isBlocked {
+		return ""
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.byUUID[join.UUID].isBlocked = true
+	return p.byUUID[join.UUID].Task.CurrentState
+}
+
 func (h inPlaceHost) runHandler(known *handler, store *memory.Task) outcome {
 	all, _ := store.Load()
 	task := h.change(store.Request.UUID, func(found *wire.TaskDetails) {
@@ -146,7 +173,8 @@ func (h inPlaceHost) move(task *memory.Task, move *wire.Move) memory.Ending {
 		task.ClearSteps(move.ReadSignals.Names)
 	}
 	moved := h.change(move.UUID, func(found *wire.TaskDetails) {
-		found.Task.CurrentState, found.Task.Stage, found.Task.Priority = move.NewState, move.NewState, move.Priority
+		found.Task.CurrentState, found.Task.Stage = move.NewState, move.NewState
+		found.Task.Priority = *cmp.Or(move.Priority, &found.Task.Priority)
 		if found.Task.NotBefore = 0; len(move.Payload) > 0 {
 			found.Task.Payload = move.Payload
 		}

@@ -23,7 +23,7 @@ func MoveArgs[A any](arguments A) MoveOption {
 // MovePriority replaces the task's priority.
 func MovePriority(priority int64) MoveOption {
 	return func(move *wire.Move) error {
-		move.Priority = wire.Int(priority)
+		move.Priority = (*wire.Int)(&priority)
 		return nil
 	}
 }
@@ -41,8 +41,7 @@ func (j *Job) Move(state string, options ...MoveOption) {
 	if j.journal.IsRunning() && isInStep() {
 		j.journal.Store.WarnOnce(fmt.Sprintf("function %q: a replay skips a saved step, and loses a Move inside it; call it in the handler", j.Task.Function))
 	}
-	// The server resets an omitted priority.
-	move := &wire.Move{Target: j.task.Target(), NewState: state, Priority: j.task.Priority}
+	move := &wire.Move{Target: j.task.Target(), NewState: state}
 	err := checkNextState(j.task, state)
 	for _, option := range options {
 		err = errors.Join(err, option(move))

@@ -243,15 +243,21 @@ func Before(uuids ...string) Option {
 	return option(func(s *settings) { s.request.Before = slices.Concat(s.request.Before, uuids) })
 }
 
-// WaitIfPartFails makes a join wait until a dead part is requeued and completed. By default, a join runs once all its
-// parts have finished, successfully or not.
+// WaitIfPartFails makes a join wait until a dead part is requeued and completed, and makes it dead if a part is canceled
+// or expires. This is the default.
 func WaitIfPartFails() Option {
-	return option(func(s *settings) { s.request.IfPartFails = "IF_PART_FAILS_WAIT" })
+	return option(func(s *settings) { s.request.IfPartFails = wire.WaitIfPartFails })
 }
 
 // CancelIfPartFails cancels a join as soon as a part becomes dead, is canceled or expires.
 func CancelIfPartFails() Option {
-	return option(func(s *settings) { s.request.IfPartFails = "IF_PART_FAILS_CANCEL" })
+	return option(func(s *settings) { s.request.IfPartFails = wire.CancelIfPartFails })
+}
+
+// RunIfPartFails makes a join run once all its parts have finished, successfully or not. Its handler reads them with
+// [PartOutcomes].
+func RunIfPartFails() Option {
+	return option(func(s *settings) { s.request.IfPartFails = wire.RunIfPartFails })
 }
 
 // TimeLimit cancels the handler's context after the given duration, which fails the attempt. Each saved [Step]

@@ -2,6 +2,7 @@ package corndogs
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
@@ -50,13 +51,27 @@ func (c *Client) completed(ctx context.Context, uuid string) (*wire.TaskDetails,
 type Part[R any] struct {
 	UUID   string
 	Result R
-	// Err is a [*TaskError] if the part did not complete, or matches [ErrResultMissing].
+	// Err is a [*TaskError] if the part did not complete, or matches [ErrResultMissing]. Only [PartOutcomes] sets it.
 	Err error
 }
 
-// Parts returns the outcomes of a join's parts, in the order in which they were listed. Call it from the join's
+// Parts returns a join's parts with their results, in the order in which they were listed. Call it from the join's
 // handler, with that handler's context. If the results have different types, R can be [encoding/json.RawMessage].
+//
+// It returns a [*TaskError] if a part did not complete, and [ErrResultMissing] if a result was not stored, has expired
+// or is not an R.
 func Parts[R any](ctx context.Context) ([]Part[R], error) {
+	parts, err := PartOutcomes[R](ctx)
+	for _, part := range parts {
+		if part.Err != nil {
+			return nil, fmt.Errorf("%w (PartOutcomes also returns parts without a result)", part.Err)
+		}
+	}
+	return parts, err
+}
+
+// PartOutcomes is like [Parts], but reports each absent result in that part's Err. See [RunIfPartFails].
+func PartOutcomes[R any](ctx context.Context) ([]Part[R], error) {
 	job := JobFrom(ctx)
 	if job.client == nil {
 		return nil, errorf(ErrInvalid, "Parts requires a handler's context")
@@ -82,7 +97,7 @@ func partOf[R any](found wire.Part) Part[R] {
 	case found.State != StateCompleted:
 		part.Err = &TaskError{found.UUID, found.State, found.LastError}
 	case found.ResultMissing != "":
-		part.Err = errorf(ErrResultMissing, "%s", found.ResultMissing)
+		part.Err = errorf(ErrResultMissing, "part %s: %s", found.UUID, found.ResultMissing)
 	default:
 		part.Result, part.Err = decodeResult[R](found.Result)
 	}

@@ -93,7 +93,7 @@ func (c *Client) submitMany(ctx context.Context, requests []*wire.Submit) ([]Tas
 	return tasks, nil
 }
 
-// Gather submits parts, and a join that can be claimed once all of them have finished (fan-out/fan-in). It returns the
+// Gather submits parts, and a join that can be claimed once all of them have completed (fan-out/fan-in). It returns the
 // join, whose handler reads their results with [Parts].
 //
 // Up to 999 parts are submitted atomically, together with the join. With more parts, Gather logs a warning and calls

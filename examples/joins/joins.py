@@ -17,11 +17,10 @@ async def count(job: Job[str]) -> int:
 
 
 def summing(client: Client) -> Worker[str]:
-    """The fan-in step, which runs after all parts have finished, even if processes crashed in between."""
+    """The fan-in step, which runs after all parts have completed, even if processes crashed in between."""
 
     async def add(job: Job[str]) -> int:
-        # A dead part has no result.
-        return sum([part.result or 0 async for part in client.parts(job.task)])
+        return sum([part.result async for part in client.parts(job.task)])
 
     return Worker(client, "sums", add, lease=LEASE)
 

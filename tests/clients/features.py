@@ -23,6 +23,7 @@ CAPABILITIES = {
     "task_log_calls",
     "stages",
     "overruns",
+    "version_11",
 }
 """What a row may need of the server. Servers before 0.3.0 announce none of them."""
 

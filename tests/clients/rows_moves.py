@@ -68,7 +68,7 @@ def row_106_the_function_of_a_stage_gets_tasks_of_any_name(trial: Trial) -> None
     assert [trial.result(named), trial.result(unnamed)] == [7, 8]
 
 
-@needs("moves")
+@needs("moves", "version_11")
 def row_107_a_move_keeps_or_replaces_payload_and_priority(trial: Trial) -> None:
     trial.worker(state="new")
     kept = trial.submit(move("paid"), currentState="new", priority=PRIORITY)
@@ -77,6 +77,28 @@ def row_107_a_move_keeps_or_replaces_payload_and_priority(trial: Trial) -> None:
         task = arrived(trial, uuid, "paid")
         assert (json.loads(base64.b64decode(task["payload"])), task.get("priority", "0")) == ({"steps": steps}, priority)
         assert (task["attempt"], task.get("failedAttempts", "0")) == ("1", "0")
+
+
+@needs("moves", "version_11")
+def row_107_a_move_keeps_a_priority_that_has_changed_during_the_attempt(trial: Trial) -> None:
+    worker, uuid = trial.worker(), trial.submit(WAIT, move("paid"), priority=1)
+    until(lambda: trial.task(uuid).get("isInFlight"), "the claim")
+    trial.call("UpdateTasks", target={"filter": {"uuids": [uuid]}, "includeInFlight": True}, priority=9)
+    worker.do("go")
+    assert arrived(trial, uuid, "paid")["priority"] == "9"
+
+
+@needs("library", "version_11")
+def row_107_an_outcome_after_an_operators_move_changes_nothing(trial: Trial) -> None:
+    gate = trial.gate()
+    worker, uuid = trial.worker(gate.address), trial.submit({"do": "stay"})
+    until(lambda: trial.task(uuid).get("isInFlight"), "the claim")
+    trial.call("UpdateTask", uuid=uuid, newState="on-hold")
+    worker.do("go")
+    trial.ends(trial.submit())
+    assert trial.state(uuid) == "on-hold"
+    assert not gate.of("FailTask")
+    assert not any(act.HasField("fail") for act in gate.acts())
 
 
 @needs("moves")

@@ -9,6 +9,7 @@ import rows_cancellation
 import rows_faults
 import rows_handlers
 import rows_hooks
+import rows_joins
 import rows_limits
 import rows_lookups
 import rows_moves
@@ -49,6 +50,7 @@ MODULES = [
     rows_time_limits,
     rows_task_logs,
     rows_moves,
+    rows_joins,
 ]
 ROWS = [row for module in MODULES for name, row in vars(module).items() if name.startswith("row_")]
 # The quick tier has neither Go nor Node.js.

@@ -117,6 +117,7 @@ def old_server(release: Release, results: Results) -> None:
     messages["task_log_calls"] = "WriteTaskLogs"
     messages["stages"] = "clear_steps"
     messages["overruns"] = "Overrun"
+    messages["version_11"] = "IF_PART_FAILS_UNSPECIFIED"
     messages["strict_cancel"] = messages["abandoned_handlers"]
     lacks = [name for name in messages if messages[name] not in protocol]
     gates = "".join(path.read_text(encoding="utf-8") for path in release.tree.root.glob("crates/*/src/version.rs"))

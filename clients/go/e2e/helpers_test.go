@@ -40,7 +40,7 @@ func arithmetic(worker *corndogs.Worker) {
 		return 2 * in.N, nil
 	})
 	sum.Handle(worker, func(ctx context.Context, _ corndogs.None) (total int64, err error) {
-		parts, err := corndogs.Parts[int64](ctx)
+		parts, err := corndogs.PartOutcomes[int64](ctx)
 		for _, part := range parts {
 			if errors.Is(part.Err, corndogs.ErrTaskFailed) {
 				total += 1000

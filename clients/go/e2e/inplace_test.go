@@ -38,6 +38,35 @@ func TestInPlaceRunsTasksAndWhatComesNext(t *testing.T) {
 	is(t, client.PauseQueue(ctx, "q", 0, ""), errors.ErrUnsupported)
 }
 
+func TestInPlaceJoinRunsAfterAFailedPartOnlyOnRequest(t *testing.T) {
+	ctx, client := begin(t), corndogstest.InPlace(t, arithmetic)
+	join := func(part string, options ...corndogs.Option) corndogs.TaskInfo {
+		return must(sum.Submit(ctx, client, corndogs.None{}, append(options, corndogs.After(part))...))(t).TaskInfo
+	}
+	const dead = "0192f5e0-1234-7abc-8def-0123456789ab"
+	is(t, errorOf(double.Submit(ctx, client, number{-1}, corndogs.UUID(dead))), errNegative)
+	blocked, canceled := join(dead), join(dead, corndogs.CancelIfPartFails())
+	equal(t, []string{blocked.State, canceled.State}, []string{corndogs.StateWaiting, corndogs.StateCanceled})
+	equal(t, join(blocked.UUID, corndogs.RunIfPartFails()).State, corndogs.StateWaiting)
+	equal(t, join(canceled.UUID).State, corndogs.StateDead)
+	equal(t, must(sum.Result(ctx, client, join(dead, corndogs.RunIfPartFails()).UUID))(t), 1000)
+}
+
+func TestPartsFailsIfAResultIsAbsent(t *testing.T) {
+	ctx, total := begin(t), corndogs.NewTask[corndogs.None]("total")
+	client := corndogstest.InPlace(t, func(worker *corndogs.Worker) {
+		arithmetic(worker)
+		note.Handle(worker, func(context.Context, number) error { return nil })
+		total.Handle(worker, func(ctx context.Context, _ corndogs.None) error { return errorOf(corndogs.Parts[int64](ctx)) })
+	})
+	is(t, errorOf(client.Gather(ctx, total.With(corndogs.None{}), note.With(number{}))), nil)
+	notKept := must(note.Submit(ctx, client, number{}))(t)
+	is(t, errorOf(total.Submit(ctx, client, corndogs.None{}, corndogs.After(notKept.UUID))), corndogs.ErrResultMissing)
+	const dead = "0192f5e0-1234-7abc-8def-0123456789ab"
+	is(t, errorOf(double.Submit(ctx, client, number{-1}, corndogs.UUID(dead))), errNegative)
+	is(t, errorOf(total.Submit(ctx, client, corndogs.None{}, corndogs.After(dead), corndogs.RunIfPartFails())), corndogs.ErrTaskFailed)
+}
+
 func TestInPlaceWithoutHandlersOnlyNotesTasks(t *testing.T) {
 	ctx, client := begin(t), corndogstest.InPlace(t, nil)
 	task := must(double.Submit(ctx, client, number{1}, corndogs.Label("org", "acme")))(t)

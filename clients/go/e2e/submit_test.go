@@ -135,7 +135,7 @@ func TestAJoinSumsUpItsPartsAndItsRunEnds(t *testing.T) {
 	ctx, client := begin(t), corndogstest.Server(t)
 	corndogstest.Work(t, client, arithmetic)
 	run := corndogs.InRun("sums")
-	join := must(client.Gather(ctx, sum.With(corndogs.None{}, run), double.With(number{1}, run), double.With(number{2}, run), double.With(number{-1}, run)))(t)
+	join := must(client.Gather(ctx, sum.With(corndogs.None{}, run, corndogs.RunIfPartFails()), double.With(number{1}, run), double.With(number{2}, run), double.With(number{-1}, run)))(t)
 	equal(t, must(sum.Result(ctx, client, join.UUID))(t), 1006)
 	equal(t, must(client.WaitRun(ctx, "sums"))(t), corndogs.RunInfo{IsOver: true, Submitted: 4, Completed: 3, Dead: 1})
 

@@ -55,6 +55,10 @@ class Client(Messaging):
     authentication (default: the environment variable CORNDOGS_TOKEN_FILE, or else none); it is reloaded when it
     changes.
 
+    A call that changes a Task applies only to that task's state and attempt. It returns None if the task has finished,
+    or if its lease has ended and it has not been claimed again. Otherwise, a mismatch raises FailedPrecondition, which
+    is LeaseLost if the Task had been claimed.
+
     The attributes `queues`, `schedules`, `tasks` and `limits` provide the administrative calls.
     """
 
@@ -140,7 +144,7 @@ class Client(Messaging):
         ]
 
     async def gather(self, parts: Iterable[Submit], then: Submit) -> Task:
-        """Submits `parts` and the task `then`, which can be claimed once all parts have finished (fan-out/fan-in).
+        """Submits `parts` and the task `then`, which can be claimed once all parts have completed (fan-out/fan-in).
 
         Returns the task `then`; its worker reads the results with the method `parts`. If another task already has its
         unique key, that task is returned with `existing` set: the new parts still run, but that task depends on other
@@ -321,18 +325,18 @@ class Client(Messaging):
     ) -> Task | None:
         """Moves a task to another state. If `payload` or `priority` is None, the task keeps its current value.
 
-        `timeout` is the lease duration of future claims. If `auto_target_state` is given, it is also how long the task
-        may wait before it moves to that state automatically. With None, the task waits without a timeout. A task that
-        stays in the same state keeps its lease.
+        `timeout` is the lease duration of future claims. If `auto_target_state` is "dead", it is also how long the task
+        may wait before it becomes dead. A task that stays in the same state keeps its lease.
 
-        Returns None if the task is no longer live in the state of `task`; raises LeaseLost if it was claimed again.
+        Returns None or raises FailedPrecondition, such as LeaseLost, if the task no longer matches `task`.
         """
         request = pb.UpdateTaskRequest(
             **wire.target(task),
             new_state=new_state,
             auto_target_state=auto_target_state,
             payload=scalars.payload(payload, codec or self._codec),
-            priority=task.priority if priority is None else priority,
+            # Without an attempt, the server resets an omitted priority.
+            priority=task.priority if priority is None and not task.attempt else priority,
             timeout=scalars.timeout(timeout),
         )
         answer = await self._nodes.call(
@@ -351,7 +355,7 @@ class Client(Messaging):
         """Extends a task's lease (a heartbeat): restarts its timeout with the previous duration, or with `lease`.
         NO_TIMEOUT clears the timeout.
 
-        Returns None if the task is no longer live in the state of `task`; raises LeaseLost if it was claimed again.
+        Returns None or raises FailedPrecondition, such as LeaseLost, if the task no longer matches `task`.
         """
         request = pb.ExtendTaskRequest(**wire.target(task), timeout=scalars.timeout(lease))
         answer = await self._nodes.call(
@@ -367,7 +371,7 @@ class Client(Messaging):
     async def report(self, task: Task, progress: Progress) -> Task | None:
         """Reports the progress of a claimed task, for clients that inspect it. Does not extend the lease.
 
-        Returns None if no worker holds the task in the state of `task`; raises LeaseLost if it was claimed again.
+        Returns None or raises LeaseLost if the attempt of `task` no longer holds it.
         """
         request = wire.progress_request(task, progress)
         answer = await self._nodes.call("ExtendTask", request, pb.ExtendTaskResponse, fenced=task.attempt > 0)
@@ -387,7 +391,7 @@ class Client(Messaging):
         `result` is stored for clients that wait for the task. `used` is the task's actual cost, such as {"tokens":
         3120}; omitted units are charged as the task's `costs` specify.
 
-        Returns None if the task is no longer live in the state of `task`; raises LeaseLost if it was claimed again.
+        Returns None or raises FailedPrecondition, such as LeaseLost, if the task no longer matches `task`.
         """
         request = wire.complete(task, next_task, self._codec, result)
         request.used.update(cost_units.rounded_up("used", used))
@@ -420,9 +424,14 @@ class Client(Messaging):
         request = pb.CancelTaskRequest(uuid=wire.uuid_of(task), force=force)
         if isinstance(task, Task) and not task.existing and not getattr(task, "_is_from_submit", False):
             request = pb.CancelTaskRequest(**wire.target(task), force=force)
-        answer = await self._nodes.call(
-            "CancelTask", request, pb.CancelTaskResponse, key=idempotency_key, fenced=request.attempt > 0
-        )
+        try:
+            answer = await self._nodes.call(
+                "CancelTask", request, pb.CancelTaskResponse, key=idempotency_key, fenced=request.attempt > 0
+            )
+        except errors.FailedPrecondition as error:
+            if error.reason != "task_mismatch":
+                raise
+            return None
         return responses.task_of(answer)
 
     async def _cancel_by_key(
@@ -461,7 +470,7 @@ class Client(Messaging):
         elapsed, so no worker receives a task that they count under that key; use this when a downstream service is
         rejecting requests.
 
-        Returns None if the task is no longer live in the state of `task`; raises LeaseLost if it was claimed again.
+        Returns None or raises FailedPrecondition, such as LeaseLost, if the task no longer matches `task`.
         """
         request = pb.FailTaskRequest(
             **wire.target(task),

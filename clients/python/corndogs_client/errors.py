@@ -43,11 +43,13 @@ class AlreadyExists(CorndogsError):
 
 
 class FailedPrecondition(CorndogsError):
-    """The server rejected the call because of the current state; nothing was done."""
+    """The server rejected the call because of the current state; nothing was done. With the reason `task_mismatch`, the
+    task is in another queue or state than the call has named.
+    """
 
 
 class LeaseLost(FailedPrecondition):
-    """The task was claimed again and another worker holds it; nothing was done."""
+    """The attempt no longer holds the task, which has been moved or claimed again; nothing was done."""
 
 
 class ResourceExhausted(CorndogsError):
@@ -67,9 +69,10 @@ class Unavailable(CorndogsError):
 
 
 class TaskFailed(CorndogsError):
-    """The awaited task is dead, was canceled, or no longer exists. `state` is its state, or empty if it no longer
-    exists. The message is the task's last error. If an exception made the task dead, `error_type` is its class, such
-    as `KeyError` or `shop.errors.SoldOut`, and `traceback` is its formatted traceback; otherwise, both are empty.
+    """The awaited task is dead, was canceled, or no longer exists, or a part has not completed. `state` is its state,
+    or empty if it no longer exists. The message has the task's last error. If an exception made an awaited task dead,
+    `error_type` is its class, such as `KeyError` or `shop.errors.SoldOut`, and `traceback` is its formatted traceback;
+    otherwise, both are empty.
     """
 
     def __init__(self, message: str, state: str, error_type: str = "", traceback: str = "") -> None:

@@ -67,7 +67,7 @@ class Options(TypedDict, total=False):
     run: str
     after: Sequence[Task | str | UUID]
     before: Sequence[Task | str | UUID]
-    if_part_fails: Literal["run", "wait", "cancel"]
+    if_part_fails: Literal["wait", "cancel", "run"]
     unique_key: str
     unique_mode: Literal["keep", "replace", "debounce"]
     shares_key: bool

@@ -169,7 +169,7 @@ class Gather:
 def gather(parts: Iterable[Submit], then: Submit | None = None) -> Gather:
     """Builds a fan-out/fan-in for a handler or task function to return.
 
-    The `parts` and the task `then`, which can be claimed once all parts have finished, are submitted atomically with
+    The `parts` and the task `then`, which can be claimed once all parts have completed, are submitted atomically with
     the completion of the current task: either all are submitted or none, and never twice. The worker of `then` reads
     the results with `Client.parts`.
 

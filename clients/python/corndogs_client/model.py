@@ -11,6 +11,7 @@ from types import SimpleNamespace
 from typing import Any, Literal, NamedTuple, TypeVar, cast
 from uuid import UUID
 
+from . import errors
 from ._proto import corndogs_pb2 as pb
 from ._proto import queues_pb2
 from ._protocol import cost_units, outbox, scalars
@@ -170,10 +171,22 @@ class Part:
     state: str
     """Empty if the server no longer retains the task."""
     is_over: bool
-    result: Any = None
-    """The value that its handler returned; None if it returned nothing or the result was not stored."""
     error: str = ""
     """Why it failed, or why its result is missing."""
+    _result: Any = None
+
+    @property
+    def result(self) -> Any:
+        """The value that its handler returned, or None if that returned nothing.
+
+        Raises TaskFailed if the part has not completed, and ResultMissing if its result was not stored or has expired.
+        """
+        if self.state != "completed":
+            why = f"the part {self.uuid} is {self.state or 'no longer retained'}"
+            raise errors.TaskFailed(f"{why}; last error: {self.error}" if self.error else why, self.state)
+        if self.error:
+            raise errors.ResultMissing(f"the part {self.uuid} has no result: {self.error}")
+        return self._result
 
 
 class Row(NamedTuple):
@@ -194,7 +207,7 @@ _SUBMIT_KINDS: dict[str, type] = {
     "keep_result": bool,
 }
 _NO_TASKS = ()
-_IF_PART_FAILS = {"run": pb.IF_PART_FAILS_RUN, "wait": pb.IF_PART_FAILS_WAIT, "cancel": pb.IF_PART_FAILS_CANCEL}
+_IF_PART_FAILS = {"wait": pb.IF_PART_FAILS_WAIT, "cancel": pb.IF_PART_FAILS_CANCEL, "run": pb.IF_PART_FAILS_RUN}
 _UNIQUE_MODES = {"keep": pb.UNIQUE_MODE_KEEP, "replace": pb.UNIQUE_MODE_REPLACE, "debounce": pb.UNIQUE_MODE_DEBOUNCE}
 
 
@@ -217,7 +230,7 @@ class _SubmitOptions:
     unique_mode: Literal["keep", "replace", "debounce"] = "keep"
     after: Sequence[Task | str | UUID] = _NO_TASKS
     before: Sequence[Task | str | UUID] = _NO_TASKS
-    if_part_fails: Literal["run", "wait", "cancel"] = "run"
+    if_part_fails: Literal["wait", "cancel", "run"] | None = None
     run: str = ""
     costs: Mapping[str, float] = field(default_factory=dict)
 
@@ -230,10 +243,9 @@ class Submit(_SubmitOptions):
     zone. With `keep_result`, `Client.result` returns the task's result. With `expires_in` (rounded up to whole
     seconds), the task expires if no worker has started it that long after it first became claimable.
 
-    `timeout` is the lease duration (visibility timeout) of each claim. If `auto_target_state` is given, it is also how
-    long the task may wait before it moves to that state automatically. It is rounded up to whole seconds; None uses the
-    server's default, and NO_TIMEOUT disables it. For claims, `claim_timeout` overrides it, and a Worker's lease
-    overrides both.
+    `timeout` is the lease duration (visibility timeout) of each claim. If `auto_target_state` is "dead", it is also how
+    long the task may wait before it becomes dead. It is rounded up to whole seconds; None uses the server's default,
+    and NO_TIMEOUT disables it. For claims, `claim_timeout` overrides it, and a Worker's lease overrides both.
 
     Once `max_attempts` attempts have failed or timed out, the task moves to the state `dead` (the dead-letter queue); 0
     retries indefinitely. `retry_backoff` is the delay after each such attempt; None leaves the delay to the worker. If
@@ -246,8 +258,9 @@ class Submit(_SubmitOptions):
 
     The task can't be claimed until all tasks in `after` (its dependencies) have finished. The tasks in `before`, which
     must already be waiting for dependencies, can't be claimed until this one has finished. `if_part_fails` specifies
-    what the task does if a dependency becomes dead, is canceled or expires: "run" anyway, "wait" until the dependency
-    is requeued and completed, or "cancel". `Client.gather` submits a task and its dependencies in one call.
+    what the task does if a dependency becomes dead, is canceled or expires: "wait" (the default), "cancel", or "run"
+    anyway. With "wait", the task waits until a dead dependency is requeued and completed, and becomes dead if one is
+    canceled or expires. `Client.gather` submits a task and its dependencies in one call.
 
     `run` names a workflow: a group of related tasks in any queues, whose status `Client.run` returns. Tasks that a
     handler submits automatically belong to the run of the handler's task.
@@ -335,7 +348,7 @@ def _encoded_settings(has_default_backoff: bool, *values: Any) -> bytes:
     given = SimpleNamespace(**named)
     if given.unique_mode not in _UNIQUE_MODES:
         raise ValueError(f"unique_mode: must be one of {', '.join(_UNIQUE_MODES)}, got {given.unique_mode!r}")
-    if given.if_part_fails not in _IF_PART_FAILS:
+    if given.if_part_fails is not None and given.if_part_fails not in _IF_PART_FAILS:
         raise ValueError(f"if_part_fails: must be one of {', '.join(_IF_PART_FAILS)}, got {given.if_part_fails!r}")
     return pb.SubmitTaskRequest(
         queue=given.queue,
@@ -351,7 +364,7 @@ def _encoded_settings(has_default_backoff: bool, *values: Any) -> bytes:
         keep_result=given.keep_result,
         expires_in=0 if given.expires_in is None else max(scalars.seconds(given.expires_in), 1),
         unique_mode=_UNIQUE_MODES[given.unique_mode],
-        if_part_fails=_IF_PART_FAILS[given.if_part_fails],
+        if_part_fails=_IF_PART_FAILS.get(given.if_part_fails),
     ).SerializeToString()
 
 

@@ -8,7 +8,6 @@ from uuid import UUID
 
 import msgspec
 
-from . import errors
 from ._protocol.wire import FUNCTION
 from .codec import RAW
 from .function import Home
@@ -84,8 +83,6 @@ class Question(Generic[P, R]):
         return cast(R, await self._app.aclient.result(task, timeout=timeout))
 
     def _of(self, part: Part) -> R:
-        if part.state != "completed":
-            raise errors.TaskFailed(part.error or f"the task is {part.state}", part.state)
         return cast(R, self.returned.fit(part.result))
 
 

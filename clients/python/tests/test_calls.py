@@ -238,6 +238,32 @@ def test_a_claim_waits(server):
     drive(address(server), script)
 
 
+def test_update_keeps_the_priority_unless_it_is_given(server):
+    async def script(client):
+        waiting = await client.submit(Submit("q", priority=9))
+        assert (await client.update(waiting, "new")).priority == 9
+        held = await client.claim(Claim("q", current_state="new"))
+        stale = dataclasses.replace(held, priority=1)
+        assert (await client.update(stale, held.current_state)).priority == 9
+        assert (await client.update(held, "paid", priority=0)).priority == 0
+
+    drive(address(server), script)
+
+
+def test_calls_on_a_moved_task_change_nothing(server):
+    async def script(client):
+        seen = await client.get((await client.submit(Submit("q"))).uuid)
+        await client.update(seen, "on-hold")
+        for act in [client.complete, lambda task: client.update(task, "x")]:
+            with pytest.raises(FailedPrecondition, match="on-hold") as raised:
+                await act(seen)
+            assert (type(raised.value), raised.value.reason) == (FailedPrecondition, "task_mismatch")
+        assert await client.cancel(seen) is None
+        assert (await client.get(seen.uuid)).current_state == "on-hold"
+
+    drive(address(server), script)
+
+
 def test_a_lost_lease(server):
     async def script(client):
         await client.submit(Submit("q", retry_backoff=None))

@@ -12,7 +12,7 @@ from driving import SECOND, address, drive, running, until
 from seeds import SEED
 from servers import PATIENCE, ROOT
 
-from corndogs_client import Claim, CorndogsError, Next, Part, Submit, Worker
+from corndogs_client import App, Claim, CorndogsError, Next, ResultMissing, Submit, TaskFailed, Worker, current_job
 from corndogs_client._proto import corndogs_pb2 as pb
 
 JOINS = ROOT / "examples" / "joins" / "joins.py"
@@ -37,16 +37,17 @@ def test_what_comes_then_gets_all_results_in_order(server, parts):
 def test_a_part_that_fails(server):
     async def script(client):
         parts = [await client.submit(Submit("part", uuid=number)) for number in ("", "")]
-        join = await client.submit(Submit("then", after=parts))
+        join = await client.submit(Submit("then", after=parts, if_part_fails="run"))
         wary = await client.submit(Submit("then", after=[parts[0].uuid], if_part_fails="cancel"))
         await client.cancel(parts[0])
         await client.complete(parts[1], result=7)
         assert (await client.get(wary.uuid)).current_state == "canceled"
         found = [part async for part in client.parts(join)]
-        assert found == [
-            Part(uuid=parts[0].uuid, state="canceled", is_over=True),
-            Part(uuid=parts[1].uuid, state="completed", is_over=True),
+        assert [(part.uuid, part.state, part.is_over) for part in found] == [
+            (parts[0].uuid, "canceled", True),
+            (parts[1].uuid, "completed", True),
         ]
+        assert (await client.claim(Claim("then"))).uuid == join.uuid
         with pytest.raises(CorndogsError, match="before"):
             await client.submit(Submit("part", before=[join]))
         with pytest.raises(TypeError, match="after"):
@@ -55,6 +56,49 @@ def test_a_part_that_fails(server):
             await client.submit(Submit("part", after=[join], if_part_fails="shrug"))
 
     drive(address(server), script)
+
+
+def shop():
+    app = App("shop")
+
+    @app.task
+    def charge(size: int) -> str | None:
+        if size < 0:
+            raise ValueError("declined")
+        return "x" * size or None
+
+    @app.task(keep_result=True)
+    def ship() -> list[str | None]:
+        return [part.result for part in app.client.parts(current_job().task)]
+
+    return app, charge, ship
+
+
+def test_in_place_a_join_runs_after_a_failed_part_only_on_request():
+    app, charge, ship = shop()
+    dead = "0192f5e0-1234-7abc-8def-0123456789ab"
+    with app.in_place():
+        with pytest.raises(ValueError, match="declined"):
+            charge.using(uuid=dead).submit(-1)
+        blocked = ship.using(after=[dead]).submit()
+        canceled = ship.using(after=[dead], if_part_fails="cancel").submit()
+        behind = ship.using(after=[blocked], if_part_fails="run").submit()
+        tasks = [blocked, behind, canceled, ship.using(after=[canceled]).submit()]
+        assert [task.current_state for task in tasks] == ["submitted", "submitted", "canceled", "dead"]
+        with pytest.raises(TaskFailed, match="blocked by a dead part"):
+            app.result(blocked)
+        with pytest.raises(TaskFailed, match=f"{dead} is dead.*declined"):
+            ship.using(after=[dead], if_part_fails="run").submit()
+
+
+def test_in_place_an_absent_result_raises():
+    app, charge, ship = shop()
+    with app.in_place():
+        assert app.result(app.client.gather([charge.task(1), charge.task(0)], ship.task())) == ["x", None]
+        with pytest.raises(ResultMissing, match="too large"):
+            app.client.gather([charge.task(70_000)], ship.task())
+        with pytest.raises(ResultMissing, match="keep_result"):
+            ship.using(after=[charge.submit(1)]).submit()
 
 
 def test_parts_say_what_came_of_them_in_the_end(server):

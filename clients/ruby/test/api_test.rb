@@ -26,6 +26,14 @@ class ApiTest < SidekiqTest
     end
   end
 
+  def test_delete_spares_a_job_that_has_changed_its_state_since_it_was_read
+    Echo.perform_async
+    record = Sidekiq::Queue.new.first
+    uuid = call("GetNextTask", queue:).dig("task", "uuid")
+    update(uuid, newState: "on-hold")
+    assert_equal [false, "on-hold"], [record.delete, task(uuid).dig("task", "currentState")]
+  end
+
   def test_stats_count_each_status
     fill
     stats = Sidekiq::Stats.new

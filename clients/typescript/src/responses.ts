@@ -58,10 +58,13 @@ export interface SubmittedTask<Result = unknown> extends Task<Result> {
   readonly existing: boolean;
 }
 
-/** The outcome of a join's dependency. If it is not `ok`, it failed, is unfinished, or its result was not stored. */
+/**
+ * The outcome of a join's dependency. If it is not `ok`, reading `result` throws: {@link TaskFailed} if the part has not
+ * completed, and {@link ResultMissing} if its result was not stored or has expired.
+ */
 export type Part<Result = unknown> = { readonly uuid: string; readonly state: string } & (
   | { readonly ok: true; readonly result: Result; readonly error?: undefined }
-  | { readonly ok: false; readonly result?: undefined; readonly error: string }
+  | { readonly ok: false; readonly result: never; readonly error: string }
 );
 
 /** The status of a run (workflow). */
@@ -155,9 +158,14 @@ export function resultOf(
 
 export async function partOf(part: wire.Part, of: AnyDefinition | undefined): Promise<Part> {
   const { uuid, state = "" } = part;
-  if (state !== "completed") return { uuid, state, ok: false, error: failureText(state || "gone", part.lastError) };
-  if (part.resultMissing) return { uuid, state, ok: false, error: part.resultMissing };
-  return { uuid, state, ok: true, result: await decode(part.result, of) };
+  const error = state === "completed" ? part.resultMissing : failureText(state || "gone", part.lastError);
+  if (!error) return { uuid, state, ok: true, result: await decode(part.result, of) };
+  const get = () => {
+    const message = `the part ${uuid} has no result: ${error}`;
+    throw state === "completed" ? new ResultMissing(message) : new TaskFailed(message, state);
+  };
+  // It isn't enumerable, so that the part can be logged and serialized.
+  return Object.defineProperty({ uuid, state, ok: false, error }, "result", { get }) as Part;
 }
 
 export function runOf(run: RunResponse): Run {

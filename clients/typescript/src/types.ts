@@ -79,10 +79,11 @@ export interface SubmitOptions extends CommonOptions {
   /** Joins to which this task is added as another part. */
   before?: readonly TaskRef[];
   /**
-   * What a join does if a part becomes dead, is canceled or expires: `run` anyway (the default), `wait` until the part
-   * is requeued, or `cancel` itself.
+   * What a join does if a part becomes dead, is canceled or expires: `wait` (the default), `cancel` itself, or `run`
+   * anyway. With `wait`, it waits until a dead part is requeued and completed, and becomes dead if a part is canceled or
+   * expires.
    */
-  ifPartFails?: "run" | "wait" | "cancel";
+  ifPartFails?: "wait" | "cancel" | "run";
 }
 
 /** The options of a definition. Options that are functions receive the same arguments as the handler. */

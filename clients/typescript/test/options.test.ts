@@ -163,13 +163,20 @@ test("options without an effect warn once", async () => {
   );
 });
 
-test("in place, a join with ifPartFails cancel is canceled by a failed part", async () => {
+test("in place, a join does not run after a failed part", async () => {
   const { client, worker } = setUp();
   worker.handle(charge, () => Promise.reject(new Error("declined"))).handle(reserve, () => assert.fail("it ran"));
   await inPlace(worker, async () => {
     const uuid = crypto.randomUUID();
     await assert.rejects(client.submit(charge, undefined, { uuid }));
-    assert.equal((await client.submit(reserve, undefined, { after: [uuid], ifPartFails: "cancel" })).state, "canceled");
+    const canceled = await client.submit(reserve, undefined, { after: [uuid], ifPartFails: "cancel" });
+    const blocked = await client.submit(reserve, undefined, { after: [uuid] });
+    const behind = await client.submit(reserve, undefined, { after: [blocked], ifPartFails: "run" });
+    const dead = await client.submit(reserve, undefined, { after: [canceled] });
+    assert.deepEqual([canceled.state, blocked.state, behind.state, dead.state], ["canceled", "submitted", "submitted", "dead"]);
+    const [part] = await client.parts(blocked);
+    assert.throws(() => part?.result, { name: "TaskFailed", state: "dead", message: /declined/ });
+    assert.match(JSON.stringify(part), /"ok":false/);
   });
 });
 

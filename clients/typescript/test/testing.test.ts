@@ -27,7 +27,7 @@ const worker = new Worker(client)
       sum.with(),
     ),
   )
-  .handle(sum, async (_, { parts }) => (await parts(square)).reduce((sum, { result = 0 }) => sum + result, 0));
+  .handle(sum, async (_, { parts }) => (await parts(square)).reduce((sum, { result }) => sum + result, 0));
 
 test("in place, tasks run with their schemas and what comes next", async () => {
   const ran = await inPlace(worker, async () => {

@@ -139,7 +139,11 @@ describe("a worker", { concurrency: 4 }, () => {
       .handle(sum, async (_, { parts }) => (await parts(root)).map((part) => (part.ok ? part.result : part.error)));
     working(t, worker);
     const parts = [9, -1, 4].map((of) => root.with({ of }));
-    assert.deepEqual(await client.result(await client.gather(parts, sum.with())), [3, "negative", 2]);
+    assert.deepEqual(await client.result(await client.gather(parts, sum.with(undefined, { ifPartFails: "run" }))), [
+      3,
+      "negative",
+      2,
+    ]);
     assert.deepEqual(await client.result(await client.gather([], sum.with())), []);
     const picky = await client.gather(parts, sum.with(undefined, { ifPartFails: "cancel" }));
     await assert.rejects(client.result(picky), { state: "canceled" });

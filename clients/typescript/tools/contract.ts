@@ -303,6 +303,7 @@ const STEPS: Record<string, (step: Loose, job: Job) => unknown> = {
   push: ({ value }) => void shared.getStore()?.push(value),
   pushed,
   undo,
+  parts: async (_, job) => (await job.parts()).map(({ result }) => result ?? null),
   return: ({ value }) => value,
   return_long: ({ bytes }) => "x".repeat(bytes),
   fail: ({ text, cause }) => {
@@ -355,7 +356,8 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
     const options = { queue, uuid, priority, expiresIn, signal, backoff: backoff_s && { initial: { seconds: backoff_s } } };
     if (name !== "act") return (await client.submit(values, { ...input, moment: new Date(input.moment) }, options)).uuid;
     const key = { unique: rest.unique_key, uniqueMode: rest.unique_mode, sharesKey: rest.shares_key };
-    const task = await client.submit(act, input, { ...options, ...key, state: rest.state });
+    const join = { after: rest.after, ifPartFails: rest.if_part_fails };
+    const task = await client.submit(act, input, { ...options, ...key, ...join, state: rest.state });
     if (rest.result_timeout_s) await client.result(task, { signal: timeoutOf(rest.result_timeout_s) });
     return task.uuid;
   },

@@ -305,6 +305,10 @@ async def refuse(step: dict[str, Any]) -> None:
         raise Retry(timedelta(seconds=step["s"]), "too many requests", pause=step["limit"], counts=False)
 
 
+async def parts(_: dict[str, Any]) -> list[Any]:
+    return [part.result async for part in app.aclient.parts(current_job().task)]
+
+
 async def give(step: dict[str, Any]) -> Any:
     return step["value"]
 
@@ -353,6 +357,7 @@ STEPS = {
     "fail_first": fail_first,
     "use": use,
     "refuse": refuse,
+    "parts": parts,
     "return": give,
     "return_long": give_long,
 }

@@ -153,16 +153,19 @@ def test_celery_chord_with_a_failed_part_skips_its_callback(project):
     project.write("celery-porting.md")
     project.workers.append(project.command("corndogs-worker shop.checked:app"))
     assert project.script("""
-        from corndogs_client import TaskFailed
+        from datetime import timedelta
         from shop.checked import report_or_alert
         from shop.tasks import app, ship, ship_all
-        try:
-            app.result(ship_all([1, -1]))
-        except TaskFailed as failed:
-            print(failed.state)
+        join = ship_all([1, -1])
+        for part in app.client.parts(join):
+            try:
+                app.result(part.uuid, timeout=timedelta(minutes=1))
+            except Exception as error:
+                print(error, app.client.get(join.uuid).status)
+        callback = report_or_alert.using(if_part_fails="run").task()
         for order in (-1, 2):
-            print(app.result(app.client.gather([ship.task(1), ship.task(order)], then=report_or_alert.task())))
-    """) == "canceled\n1 not shipped\nall shipped\n"
+            print(app.result(app.client.gather([ship.task(1), ship.task(order)], then=callback)))
+    """) == "no such order blocked\n1 not shipped\nall shipped\n"
 
 
 def test_celery(project):

@@ -33,6 +33,7 @@ const (
 // The reasons that this client distinguishes. It assigns Gateway itself, to an HTTP error from another server.
 const (
 	LeaseLost       = "lease_lost"
+	TaskMismatch    = "task_mismatch"
 	ClusterVersion  = "cluster_version"
 	DiskFull        = "disk_full"
 	UnknownField    = "unknown_field"
@@ -128,7 +129,7 @@ func IsPermanent(err error) bool {
 	case InvalidArgument, AlreadyExists, PermissionDenied, Unimplemented:
 		return ReasonOf(err) != Gateway
 	case FailedPrecondition:
-		return ReasonOf(err) != LeaseLost
+		return ReasonOf(err) != LeaseLost && ReasonOf(err) != TaskMismatch
 	}
 	return ReasonOf(err) == MessageTooLarge
 }

@@ -185,6 +185,13 @@ type Parts struct {
 	NextPageToken string `json:"nextPageToken"`
 }
 
+// The values of IfPartFails.
+const (
+	WaitIfPartFails   = "IF_PART_FAILS_WAIT"
+	CancelIfPartFails = "IF_PART_FAILS_CANCEL"
+	RunIfPartFails    = "IF_PART_FAILS_RUN"
+)
+
 // Part is a task that a join waits for.
 type Part struct {
 	UUID          string `json:"uuid"`
@@ -238,7 +245,7 @@ type Move struct {
 	Target
 	NewState string `json:"newState"`
 	Payload  []byte `json:"payload,omitempty"`
-	Priority Int    `json:"priority"`
+	Priority *Int   `json:"priority,omitempty"`
 	// These four require CanStages.
 	ClearSteps  bool           `json:"clearSteps,omitempty"`
 	ReadSignals *ReadSignals   `json:"readSignals,omitempty"`

@@ -15,6 +15,7 @@ from uuid import UUID
 
 from .. import errors
 from .._proto import corndogs_pb2 as pb
+from .._proto import looking_pb2
 from .._protocol import cost_units, scalars, wire
 from .._runtime import tracing
 from .._runtime.event_loops import now, run_blocking
@@ -40,6 +41,7 @@ from .timeline import Entry, Input, Timeline
 T = TypeVar("T")
 
 _MESSAGING = ("send", "reply", "value", "steps")
+_NOT_KEPT = "it was submitted without keep_result"
 
 
 class InPlace:
@@ -70,7 +72,8 @@ class InPlace:
         self._one_submit = threading.RLock()
         self._keys = KeyUsers()
         self._ended: dict[str, pb.CompleteTaskRequest] = {}
-        self._parts: dict[str, list[str]] = {}
+        self._requests: dict[str, pb.SubmitTaskRequest] = {}
+        self._blocked: set[str] = set()
         self._used: dict[str, dict[str, float]] = {}
 
     def submit(self, wanted: Submit) -> Task:
@@ -136,12 +139,35 @@ class InPlace:
 
     async def _run_all(self, timeline: Timeline, blocks: bool) -> None:
         while (entry := timeline.next()) is not None:
+            if self._stop_at_failed_part(timeline, entry):
+                continue
             try:
                 await self._attempt(timeline, entry, blocks)
             except Exception as error:
                 entry.store.end("dead", error=wire.message(f"{type(error).__name__}: {error}"))
                 if not entry.is_under_child:
                     raise
+
+    def _stop_at_failed_part(self, timeline: Timeline, entry: Entry) -> bool:
+        """Applies a join's `if_part_fails`. Returns whether the join must not run."""
+        store, request = entry.store, self._requests[entry.store.task.uuid]
+        outcomes = {part: self._stores[part].outcome for part in request.after if part in self._stores}
+        failed = {outcome: part for part, outcome in outcomes.items() if outcome in ("dead", "canceled")}
+        waits = request.if_part_fails not in (pb.IF_PART_FAILS_CANCEL, pb.IF_PART_FAILS_RUN)
+        if failed and request.if_part_fails == pb.IF_PART_FAILS_CANCEL:
+            outcome, part = failed.popitem()
+            store.end("canceled", error=f"its part {part} is {outcome}")
+        elif waits and "canceled" in failed:
+            store.end("dead", error=f"its part {failed['canceled']} is canceled")
+        elif (waits and failed) or not self._blocked.isdisjoint(outcomes):
+            store.error = "the task is blocked by a dead part"
+            self._blocked.add(store.task.uuid)
+            timeline.rest(entry)
+        else:
+            return False
+        stopped = replace(store.task, current_state=store.outcome or store.task.stage)
+        self.tasks[self.tasks.index(store.task)] = store.task = stopped
+        return True
 
     async def _attempt(self, timeline: Timeline, entry: Entry, blocks: bool) -> None:
         store, result = entry.store, None
@@ -183,7 +209,8 @@ class InPlace:
         """The task continues if a function is defined for its next stage, and otherwise rests there."""
         task = entry.store.task
         request = moves.request(replace(task, current_state=f"{task.stage}-working"), move, self._codec)
-        moved = replace(task, stage=move.state, payload=request.payload or task.payload, priority=request.priority)
+        priority = task.priority if move.priority is None else move.priority
+        moved = replace(task, stage=move.state, payload=request.payload or task.payload, priority=priority)
         if rests := self._app.function_of_stage(moved) is None:
             moved = replace(moved, current_state=move.state)
         self.tasks[self.tasks.index(task)] = moved
@@ -232,7 +259,7 @@ class InPlace:
             retry_backoff=wire.backoff_of(request.retry_backoff) if request.HasField("retry_backoff") else None,
         )
         self.tasks.append(task)
-        self._parts[task.uuid] = list(request.after)
+        self._requests[task.uuid] = request
         return task
 
     @contextmanager
@@ -262,7 +289,7 @@ class InPlace:
             raise result
         then = result.task if isinstance(result, Next) else result
         found = result.result if isinstance(result, Next | Done) else result
-        # Always keep the result: dependent tasks read it even without keep_result.
+        # A parent gets its child's result even without keep_result.
         kept = replace(task, keep_result=True)
         is_next = isinstance(then, Submit | Gather)
         self._ended[task.uuid] = wire.complete(kept, None, self._codec, None if is_next and found is then else found)
@@ -277,14 +304,20 @@ class InPlace:
 
     def gather(self, parts: Iterable[Submit], then: Submit) -> Task:
         """Runs the parts, and then the fan-in task."""
-        return self.submit(wire.after(then, [part.uuid for part in self.submit_many(parts, atomic=False)]))
+        submitted = self.submit_many(map(wire.as_join_part, parts), atomic=False)
+        return self.submit(wire.after(then, [part.uuid for part in submitted]))
 
     def parts(self, task: Task | str | UUID) -> Iterator[Part]:
         """Yields the outcomes of a task's dependencies."""
-        for part in self._parts[wire.uuid_of(task)]:
-            ended, store = self._ended.get(part, pb.CompleteTaskRequest()), self._stores[part]
-            result = wire.result(ended.result, self._codec) if ended.HasField("result") else None
-            yield Part(uuid=part, state=store.outcome, is_over=True, result=result, error=store.error)
+        for name in self._requests[wire.uuid_of(task)].after:
+            ended, store = self._ended.get(name), self._stores[name]
+            state = store.outcome or store.task.stage
+            part = looking_pb2.Part(uuid=name, state=state, is_over=bool(store.outcome), last_error=store.error)
+            if ended is not None:
+                part.result_missing = ended.result_missing if store.task.keep_result else _NOT_KEPT
+                if ended.HasField("result") and not part.result_missing:
+                    part.result = ended.result
+            yield wire.part(part, self._codec)
 
     def result(self, task: Task | str | UUID, **_: Any) -> Any:
         """Returns the return value of a task's function."""
@@ -323,7 +356,8 @@ class AsyncInPlace:
 
     async def gather(self, parts: Iterable[Submit], then: Submit) -> Task:
         """Runs the parts, and then the fan-in task."""
-        return await self.submit(wire.after(then, [part.uuid for part in await self.submit_many(parts, atomic=False)]))
+        submitted = await self.submit_many(map(wire.as_join_part, parts), atomic=False)
+        return await self.submit(wire.after(then, [part.uuid for part in submitted]))
 
     async def parts(self, task: Task | str | UUID) -> AsyncIterator[Part]:
         """Yields the outcomes of a task's dependencies."""

@@ -199,7 +199,11 @@ class Timeline:
                 parent, name = entry.store.parent = store.parent
                 parent.children[name] = entry.store
         if rests:
-            self._live.remove(entry)
+            self.rest(entry)
+
+    def rest(self, entry: Entry) -> None:
+        """Leaves a task unfinished."""
+        self._live.remove(entry)
 
     def _hand_over(self, store: MemoryStore, successor: MemoryStore, read: Collection[str]) -> None:
         successor.inbox, successor.is_canceling = store.inbox, store.is_canceling

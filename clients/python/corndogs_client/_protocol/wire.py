@@ -162,7 +162,7 @@ def part(message: looking_pb2.Part, codec: Codec[Any]) -> Part:
         uuid=message.uuid,
         state=message.state,
         is_over=message.is_over,
-        result=result(message.result, codec) if message.HasField("result") else None,
+        _result=result(message.result, codec) if message.HasField("result") else None,
         # If the task eventually succeeded, the error of an earlier attempt is not part of its outcome.
         error=message.result_missing or ("" if message.state == "completed" else message.last_error),
     )

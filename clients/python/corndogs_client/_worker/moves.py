@@ -26,8 +26,7 @@ def request(task: Task, move: Move, codec: Codec[Any]) -> pb.UpdateTaskRequest:
         **wire.target(task),
         new_state=move.state,
         payload=scalars.payload(move.payload, move.codec or codec),
-        # The server resets an omitted priority.
-        priority=task.priority if move.priority is None else move.priority,
+        priority=move.priority,
     )
 
 

@@ -68,7 +68,7 @@ class Commit:
                 with _patience.without_waiting_for_entries(bool(self._effects.releases)):
                     return self._send_surplus() and self._send()
             except errors.CorndogsError as error:
-                if error.reason == "lease_lost":
+                if error.reason in ("lease_lost", "task_mismatch"):
                     return False
                 if error.reason == "record_total":
                     self._add_callbacks()

@@ -45,7 +45,8 @@ def cancel_waiting(app: Any, endpoint: Endpoint, ids: Sequence[str]) -> None:
 
 
 def _cancel(endpoint: Endpoint, task: FoundTask) -> str | None:
-    with suppress(errors.PermissionDenied):
+    # An operator may have moved the task since it was found.
+    with suppress(errors.PermissionDenied, errors.FailedPrecondition):
         if _is_own(endpoint, task):
             request = pb.CancelTaskRequest(uuid=task.uuid, queue=task.queue, current_state="submitted")
             if endpoint.call("CancelTask", request, pb.CancelTaskResponse).HasField("task"):

@@ -32,6 +32,7 @@ const LAST_PROGRESS_MS = 10_000;
 /** The backoff while a queue or the server's disk is full. */
 const FULL_FIRST_MS = 50;
 const FULL_MAX_MS = 2000;
+const NOT_HELD = ["lease_lost", "task_mismatch"];
 const TRANSIENT = ["unauthenticated", "internal", "aborted", "deadline_exceeded", "canceled"];
 
 /**
@@ -332,7 +333,7 @@ export class Lease {
     if (error && isFull(error)) return this.#isLost ? error : this.#report("release", { hasBegun: true });
     if (isLeaseLost(error)) this.#exceededLimitS = await this.#lookUpExceededLimit();
     if (error && this.#exceededLimitS) return this.#fail(this.#failureAt(`its queue's time limit of ${this.#exceededLimitS} s`));
-    if (!error || error.code === "unavailable" || error.code === "not_found" || error.reason === "lease_lost") return error;
+    if (!error || error.code === "unavailable" || error.code === "not_found" || NOT_HELD.includes(error.reason)) return error;
 
     // After a permanent rejection, such as of an invalid next task, a retry would only repeat the finished work.
     const retryAfter = TRANSIENT.includes(error.code) || error.reason === "gateway" ? undefined : -1;

@@ -123,7 +123,8 @@ class InPlace implements Caller {
 
   #part(uuid: string): wire.Part {
     const { task, outcome } = this.runner.tasks.get(uuid) ?? {};
-    return { uuid, state: task?.currentState, lastError: task?.lastError, ...outcome };
+    const kept = task?.keepResult ? outcome : { resultMissing: "it was submitted without keep_result" };
+    return { uuid, state: task?.currentState, lastError: task?.lastError, ...kept };
   }
 
   #step(known: InlineTask | undefined, { name, isPrefix, messageId }: Request): FoundStep {

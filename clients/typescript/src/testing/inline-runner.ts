@@ -31,6 +31,8 @@ export class InlineRunner implements TaskHost {
   readonly #worker: Worker;
   /** By uuid, including those that have not started. */
   readonly #created = new Map<string, InlineTask>();
+  /** The joins that wait for a dead part, directly or not. */
+  readonly #blocked = new Set<InlineTask>();
   readonly #ends = new WeakMap<VirtualClock, Promise<unknown>>();
   readonly #standIns = new Map<string, string>();
   /** By child, the callbacks of the parents that await it. Children with one unique key are one task. */
@@ -179,7 +181,7 @@ export class InlineRunner implements TaskHost {
   #move(current: InlineTask, { newState: stage, payload, priority, readSignals }: wire.Move): InlineTask | undefined {
     const { task, submit, clock, values } = current;
     const keepsSteps = stage === task.stage;
-    Object.assign(task, { stage, currentState: stage, payload: payload ?? task.payload, priority });
+    Object.assign(task, { stage, currentState: stage, payload: payload ?? task.payload, priority: priority ?? task.priority });
     if (!this.#worker.handlers.ofStage(task)) return undefined;
     Object.assign(task, { currentState: `${stage}-working`, attempt: Number(task.attempt) + 1, notBefore: undefined });
     const next = new InlineTask(submit, clock, this, task);
@@ -192,10 +194,16 @@ export class InlineRunner implements TaskHost {
   #checkParts(join: InlineTask): void {
     const { after = [], ifPartFails } = join.submit;
     const parts = after.flatMap((uuid) => this.#created.get(uuid) ?? []);
-    if (!parts.some(({ isLive, task }) => !isLive && task.currentState !== "completed")) return;
-    if (ifPartFails === "IF_PART_FAILS_CANCEL") join.cancel(true);
-    if (ifPartFails === "IF_PART_FAILS_WAIT")
-      this.warn(`${functionOf(join.task)}: a server would wait for its failed part, but \`inPlace\` runs it; use \`withServer\``);
+    const failed = (state: string) =>
+      ifPartFails !== "IF_PART_FAILS_RUN" && parts.find(({ task }) => task.currentState === state);
+    const [dead, canceled] = [failed("dead"), failed("canceled")];
+    if (ifPartFails === "IF_PART_FAILS_CANCEL" && (dead || canceled)) join.cancel(true);
+    else if (canceled)
+      Object.assign(join.task, { currentState: "dead", lastError: `its part ${canceled.task.uuid} is canceled` });
+    else if (dead || parts.some((part) => this.#blocked.has(part))) {
+      join.task.currentState = join.task.stage;
+      this.#blocked.add(join);
+    }
   }
 
   #nextOf(

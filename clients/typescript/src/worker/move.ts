@@ -27,7 +27,6 @@ export function moveOf(task: wire.Task, state: string, options: MoveOptions = {}
   return {
     newState: state,
     payload: input === undefined ? undefined : toBase64(stringify(input, "input", true)),
-    // The server resets an omitted priority.
-    priority: int64("priority", priority) ?? task.priority,
+    priority: int64("priority", priority),
   };
 }

@@ -106,6 +106,8 @@ func act(ctx context.Context, wanted steps) (result any, err error) {
 	say(object{"event": "begun", "task": task.UUID, "attempt": task.Attempt, "last": corndogs.JobFrom(ctx).IsLastAttempt()})
 	for _, step := range wanted.Steps {
 		switch step.Do {
+		case "parts":
+			result, err = partResults(ctx)
 		case "return_long":
 			result = strings.Repeat("x", step.Bytes)
 		case "work", "block", "spin", "wait", "stay", "child", "report", "log", "log_record", "submit", "next", "move", "use", "fail", "fail_first", "refuse":
@@ -119,6 +121,14 @@ func act(ctx context.Context, wanted steps) (result any, err error) {
 	}
 	say(object{"event": "ended", "task": task.UUID})
 	return result, nil
+}
+
+func partResults(ctx context.Context) (results []any, err error) {
+	parts, err := corndogs.Parts[any](ctx)
+	for _, part := range parts {
+		results = append(results, part.Result)
+	}
+	return results, err
 }
 
 func (s step) run(ctx context.Context) (err error) {

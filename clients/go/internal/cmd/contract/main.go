@@ -56,6 +56,9 @@ type request struct {
 	MaxAbandoned     *int    `json:"max_abandoned"`
 	DefaultTimeLimit seconds `json:"default_time_limit_s"`
 
+	After       []string
+	IfPartFails string `json:"if_part_fails"`
+
 	UniqueMode    string  `json:"unique_mode"`
 	SharesKey     bool    `json:"shares_key"`
 	ResultTimeout seconds `json:"result_timeout_s"`
@@ -301,6 +304,15 @@ func (r request) options() []corndogs.Option {
 		options = append(options, corndogs.Debounce(r.UniqueKey, 0))
 	default:
 		options = append(options, corndogs.Unique(r.UniqueKey))
+	}
+	if len(r.After) > 0 {
+		options = append(options, corndogs.After(r.After...))
+	}
+	switch r.IfPartFails {
+	case "cancel":
+		options = append(options, corndogs.CancelIfPartFails())
+	case "run":
+		options = append(options, corndogs.RunIfPartFails())
 	}
 	if r.SharesKey {
 		options = append(options, corndogs.SharesKey())

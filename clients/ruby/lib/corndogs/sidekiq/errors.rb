@@ -27,6 +27,7 @@ module Corndogs
     # The server or a proxy has rejected a call. A proxy's rejection has no code.
     class Rejected < Error
       TOO_LARGE = "message_too_large"
+      MISMATCH = "task_mismatch"
 
       attr_reader :code, :reason
 
@@ -37,6 +38,9 @@ module Corndogs
       end
 
       def too_large? = reason == TOO_LARGE
+
+      # Whether the task has left the queue or state that the call has named.
+      def mismatch? = reason == MISMATCH
     end
   end
 end

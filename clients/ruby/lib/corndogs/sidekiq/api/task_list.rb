@@ -60,6 +60,8 @@ module Corndogs
       # The state keeps a job from being canceled once it has started.
       def delete(task)
         !get(task.uuid).nil? && Sidekiq.cluster.call("CancelTask", { uuid: task.uuid, currentState: task.state }).key?("task")
+      rescue Rejected => e
+        e.mismatch? ? false : raise
       end
 
       def update(task, **changes)

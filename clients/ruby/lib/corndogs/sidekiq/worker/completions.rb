@@ -18,9 +18,9 @@ module Corndogs
         batch.each { |lease, request| finish(lease) { lease.finish_log(completed: complete_alone(request).key?("task")) } }
       end
 
-      # The result for a canceled task has neither an error nor a task.
+      # The result for a canceled task has neither an error nor a task, and a moved task is no error of the job either.
       def completed?(lease, request, result)
-        return result.key?("task") if result["code"].nil?
+        return result.key?("task") if result["code"].nil? || result["reason"] == Rejected::MISMATCH
         return true if result["reason"] == "lease_lost" && complete_late(lease, request)
 
         raise Rejected.new(result["message"], nil, result["reason"])

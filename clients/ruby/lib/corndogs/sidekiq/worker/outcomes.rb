@@ -110,6 +110,7 @@ module Corndogs
       def call(name, request)
         Sidekiq.cluster.call(name, request, retry_for: Float::INFINITY)
       rescue Rejected => e
+        return {} if e.mismatch?
         raise if e.too_large? || !RETRIED_CODES.include?(e.code)
 
         Background.warn(e.message)
