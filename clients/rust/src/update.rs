@@ -92,7 +92,7 @@ impl Update {
             auto_target_state: self.auto_target_state,
             timeout: self.timeout.map_or(0, to_s),
             payload: self.payload,
-            priority: self.priority.unwrap_or(task.priority),
+            priority: Some(self.priority.unwrap_or(task.priority)),
             clear_steps: self.clears_steps == Some(true),
             ..task.into()
         }

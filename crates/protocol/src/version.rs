@@ -9,7 +9,7 @@
 /// The version of a new cluster.
 pub const FIRST: u32 = 1;
 /// The newest version that this binary supports.
-pub const NEWEST: u32 = 10;
+pub const NEWEST: u32 = 11;
 /// A version for tests, which no release will use. Only debug builds support it.
 #[cfg(debug_assertions)]
 pub const TEST_VERSION: u32 = 1_000_000;
@@ -163,6 +163,15 @@ gates! {
     10 OVERRUNS "A task stores the attempt that exceeded its queue's time limit, whose retry waits for the handler's end."
     10 LOG_OWNERS "A page of a task log stores its task's uuid and its retention, and can mark the log's deletion."
     10 SCHEDULE_SOURCES "A schedule stores who declared it, a pause keeps its author, and a denied author is a reason to skip a tick."
+
+    11 LEASE_ONLY_TIMEOUTS "A heartbeat, bulk update or schedule starts the timeout of a waiting task only if its target is `dead`."
+    11 JOINS_WAIT "A join that names no policy waits for a dead part."
+    11 LEASE_FENCING "A call with an attempt needs that attempt's lease, except for an outcome after the lease has only expired."
+    11 MISMATCH_ERRORS "A call is rejected if its queue or state differs from the live task's."
+    11 KEPT_FIELDS "An update with an attempt keeps the state and the priority that it omits."
+    11 WALL_DEADLINES "A start deadline also passes by the wall time, so downtime doesn't extend it."
+    11 SHARED_MISSING_KEYS "Tasks that lack a key of one of their queue's own limits share one amount."
+    11 ERROR_DELETION "Deleting a task's logs also erases its errors."
 }
 
 /// Enables the test version in debug builds.

@@ -55,7 +55,7 @@ pub fn update_request(act: &WorkerOperation, new_state: &str, priority: i64) -> 
         current_state: act.state.clone(),
         attempt: act.attempt,
         new_state: new_state.to_owned(),
-        priority,
+        priority: Some(priority),
         ..Default::default()
     }
 }

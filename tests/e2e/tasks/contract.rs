@@ -152,7 +152,7 @@ async fn an_update_has_defaults_and_keeps_an_empty_payload() {
         new_state: "next".into(),
         auto_target_state: "after".into(),
         payload: "other".into(),
-        priority: -3,
+        priority: Some(-3),
         timeout: 120,
         ..update(&updated)
     };

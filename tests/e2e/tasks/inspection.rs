@@ -134,7 +134,7 @@ async fn the_newest_transitions_are_told() {
             queue: "q".into(),
             current_state: if number == 1 { "submitted" } else { "s" }.into(),
             new_state: "s".into(),
-            priority: number,
+            priority: Some(number),
             ..Default::default()
         };
         assert!(api.update(update).await.unwrap().is_some());

@@ -174,7 +174,7 @@ async fn updated_priorities(api: &mut Api) {
         let update = UpdateTaskRequest {
             uuid: task.uuid,
             queue: "update".into(),
-            priority,
+            priority: Some(priority),
             ..Default::default()
         };
         let updated = api.update(update).await.unwrap().unwrap();

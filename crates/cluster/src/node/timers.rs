@@ -23,7 +23,7 @@ impl Node {
     /// Ends all due delays, and expires all due tasks. Writes at least one log entry.
     pub(super) async fn run_delays_by_queue(&self) -> Result<(), NodeError> {
         let mut steps = StepThrottle::foreground(MAX_STEP_TASKS);
-        let timers = [Timer::NotBefore, Timer::Backoff, Timer::Expiry];
+        let timers = Timer::BEFORE_COMMANDS;
         let mut number = 0;
         while self.run_round(&mut steps, &timers, number).await?.more {
             number += 1;

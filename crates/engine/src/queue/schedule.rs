@@ -269,6 +269,10 @@ fn plan_submit(view: &impl View, now: Now, mut submit: Submit) -> Result<SubmitP
     if view.has(version::SCHEDULE_OUTCOMES) {
         submit.metadata.remove(OWNER_KEY);
     }
+    // A template from before version 11 has this flag for any target that its author named.
+    if view.has(version::LEASE_ONLY_TIMEOUTS) {
+        submit.times_out_waiting &= submit.auto_target_state == crate::store::rows::DEAD;
+    }
     match parse_uuid(&submit.uuid) {
         Ok(uuid) if lookup::find_by_uuid(view, uuid)?.is_some() => {
             Ok(SubmitPlan::Refused(Rejection::UuidTaken { uuid }))

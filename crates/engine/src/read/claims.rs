@@ -45,7 +45,7 @@ pub fn next_due_in_ns(view: &(impl View + ?Sized), now: Now) -> Result<Option<i6
     }
     let pause_end = view.controls().next_pause_end();
     let mut first_ns = pause_end.map(|at_ns| at_ns.saturating_sub(now.steady_ns));
-    for timer in [Timer::NotBefore, Timer::Backoff, Timer::Expiry] {
+    for timer in Timer::BEFORE_COMMANDS {
         if let Some((due, _)) = view.next_timer(timer, None)? {
             let left_ns = due.at_ns.saturating_sub(timer.now_ns(now));
             first_ns = Some(first_ns.map_or(left_ns, |first_ns: i64| first_ns.min(left_ns)));

@@ -139,7 +139,7 @@ fn find_hung_handler(view: &dyn View, task: &Task, waits: &WaitReasons) -> Optio
 pub fn ordering_key<'a>(view: &dyn View, task: &'a Task) -> &'a str {
     let control = view.controls().get(&task.queue);
     let depth = control.map_or(0, |control| control.settings.order_by.len());
-    group_key::prefix(&task.extras.group, depth).unwrap_or_default()
+    group_key::known_prefix(&task.extras.group, depth).unwrap_or_default()
 }
 
 /// Searches the oldest tasks of `task`'s queue for the one that holds its ordering key.

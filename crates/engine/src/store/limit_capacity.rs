@@ -161,7 +161,7 @@ fn at_key_except(
             control.group_limit().saturating_sub(held.in_flight),
         ));
     }
-    if depth == control.settings.order_by.len() {
+    if depth == control.settings.order_by.len() && !group_key::is_padded(key) {
         let others = view
             .ledger()
             .usage()

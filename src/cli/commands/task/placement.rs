@@ -3,8 +3,6 @@
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use corndogs_console::CommandError;
-use corndogs_console::notice::print_warnings;
-use corndogs_server::api::convert::update_warnings::finished_state_warning;
 
 use crate::cli::connection::client::{MutationFlags, TaskService, unsupported_flag};
 use crate::cli::flags::request_fields::parse_future_time;
@@ -44,7 +42,6 @@ pub async fn update_tasks(
         let why = format!("{flag} cannot be combined with a new payload");
         return Err(CommandError::Usage(why));
     }
-    print_warnings(finished_state_warning(&request.new_state).as_slice());
     match (
         client.mutate(request, TaskService::update_tasks).await,
         flag,

@@ -32,7 +32,7 @@ pub fn translate(act: Act, task: &Task, capabilities: &[String]) -> Act {
                     // A claim has swapped the two states.
                     new_state: task.auto_target_state.clone(),
                     auto_target_state: task.current_state.clone(),
-                    priority: task.priority,
+                    priority: Some(task.priority),
                     ..TaskRef::from(task).into()
                 });
             }

@@ -64,7 +64,7 @@ pub fn find_in_flight(
 pub(crate) enum Lookup {
     /// The live task that the command applies to.
     Live(Arc<Task>),
-    /// No such task exists in the given queue and state.
+    /// The task is finished or unknown, or has left the working state that the command names.
     Nothing,
     /// The command must be rejected.
     Refused(Rejection),
@@ -91,8 +91,11 @@ pub(crate) fn find_target(
     let Some(task) = view.live(uuid)? else {
         return Ok(Lookup::Nothing);
     };
-    if !matches_name(&target.queue, &task.queue) || !is_authorized(view, target, &task) {
+    if !is_authorized(view, target, &task) {
         return Ok(Lookup::Nothing);
+    }
+    if !matches_name(&target.queue, &task.queue) {
+        return Ok(mismatch(view, &task));
     }
     if target.attempt > 0 && target.attempt != task.attempt {
         return Ok(Lookup::Refused(Rejection::StaleAttempt {
@@ -101,12 +104,28 @@ pub(crate) fn find_target(
             worker: task.worker.clone(),
         }));
     }
+    if matches_name(&target.current_state, &task.current_state) {
+        return Ok(Lookup::Live(task));
+    }
+    // This is how a worker without an attempt meets its expired lease, and how a repeated failure arrives.
+    let working_state = task.last_working_state();
     Ok(
-        match matches_name(&target.current_state, &task.current_state) {
-            true => Lookup::Live(task),
-            false => Lookup::Nothing,
+        match working_state.is_some_and(|it| **it == *target.current_state) {
+            true => Lookup::Nothing,
+            false => mismatch(view, &task),
         },
     )
+}
+
+fn mismatch(view: &(impl View + ?Sized), task: &Task) -> Lookup {
+    if !view.has(version::MISMATCH_ERRORS) {
+        return Lookup::Nothing;
+    }
+    Lookup::Refused(Rejection::Mismatch {
+        uuid: task.uuid,
+        queue: task.queue.clone(),
+        state: task.current_state.clone(),
+    })
 }
 
 /// Like [`find_target`], but rejects an attempt that has suspended the task: its handler has not finished.

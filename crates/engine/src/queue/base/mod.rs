@@ -2,6 +2,7 @@
 
 pub(super) mod document;
 pub(crate) mod expiry_index;
+pub(crate) mod fencing;
 pub mod filter;
 pub(crate) mod interned_names;
 pub mod lookup;

@@ -637,6 +637,18 @@ pub enum Rejection {
         /// The working state.
         state: Name,
     },
+    /// The live task is not in the queue or the state that the call requires.
+    #[error(
+        "task {uuid} is in the state {state:?} of queue {queue:?}, which the call's current_state or queue does not match; send the task's own values, or omit them"
+    )]
+    Mismatch {
+        /// The task.
+        uuid: Uuid,
+        /// Its queue.
+        queue: Name,
+        /// Its state.
+        state: Name,
+    },
     /// A command that this version can't decode, because it is newer or corrupt. This variant is never encoded, so it
     /// must remain the last one: bincode numbers only the variants that are encoded.
     #[serde(skip)]

@@ -3,6 +3,7 @@
 use super::holds;
 use crate::now::Now;
 use crate::proto::durable::{Claim, HandlerReport, HandlerState, Target};
+use crate::queue::base::fencing;
 use crate::queue::base::lookup::{self, Lookup, find_unsuspended};
 use crate::queue::limits::{consumption, queue_limits};
 use crate::queue::rules::release::RetryPolicy;
@@ -109,7 +110,7 @@ pub(crate) fn find_finishable(
     view: &impl View,
     target: Option<&Target>,
 ) -> Result<Lookup, StoreError> {
-    let found = find_unsuspended(view, target)?;
+    let found = fencing::admit_outcome(view, target, find_unsuspended(view, target)?);
     let is_late = !matches!(found, Lookup::Live(_)) && of(view, target).is_some();
     let Some(target) = target.filter(|_| is_late) else {
         return Ok(found);

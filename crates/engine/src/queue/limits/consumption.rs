@@ -9,7 +9,7 @@ use super::{fair_groups, uncounted};
 use crate::proto::durable::SpentUnits;
 use crate::store::keyed_limits::Limit;
 use crate::store::leaky_bucket::DrainRate;
-use crate::store::rows::{Costs, HandlerStage, SharedExtras, Task, group_key};
+use crate::store::rows::{Costs, HandlerStage, SharedExtras, Task};
 use crate::store::{Change, StoreError, View, limit_capacity};
 use crate::version;
 
@@ -28,10 +28,7 @@ pub(crate) fn applicable_limits<'a>(
     task: &'a Task,
 ) -> impl Iterator<Item = (&'a Limit, &'a str)> {
     let limits = view.controls().limits().for_queue(&task.queue);
-    limits.filter_map(|limit| {
-        let key = group_key::prefix(&task.extras.group, limit.depth())?;
-        Some((&**limit, key))
-    })
+    limits.filter_map(|limit| Some((&**limit, limit.key_of(&task.extras.group)?)))
 }
 
 /// Returns the changes that charge a claim to limits. They must be recorded after the change to the task.

@@ -109,6 +109,12 @@ pub(crate) fn compute_group(view: &impl View, queue: &str, extras: &Extras) -> (
     let control = view.controls().get(queue);
     let order = control.map_or(0, |control| control.settings.order_by.len());
     let is_in_order = order > 0 && group_key::depth(&name) >= order;
+    if view.has(version::SHARED_MISSING_KEYS) {
+        let limits = view.controls().limits().for_queue(queue);
+        let own_limits = limits.filter(|limit| !limit.kept.queues.is_empty());
+        let depth = own_limits.map(|limit| limit.depth()).max();
+        group_key::pad(&mut name, depth.unwrap_or(0));
+    }
     if let Some(function) = extras.function()
         && !is_in_order
         && view.controls().is_function_paused(queue, function)

@@ -147,7 +147,10 @@ pub(crate) fn blocking_settings(view: &dyn View, task: &Task, now: Now) -> Vec<&
             "max_in_flight_per_group",
             of_group.is_some_and(|group| group.in_flight >= control.group_limit()),
         ),
-        ("order_by", in_order.is_some_and(waits_for_order)),
+        (
+            "order_by",
+            control.is_ordered(&task.extras.group) && in_order.is_some_and(waits_for_order),
+        ),
     ];
     let in_the_way = all.into_iter().filter(|(_, is_in_the_way)| *is_in_the_way);
     in_the_way.map(|(name, _)| name).collect()
@@ -299,7 +302,7 @@ pub(crate) fn capped_group<'a>(view: &impl View, task: &'a Task) -> Option<(&'a 
         .get(&task.queue)?
         .settings
         .max_waiting_per_group;
-    let group = (max_waiting > 0).then(|| group_key::prefix(&task.extras.group, 1))??;
+    let group = (max_waiting > 0).then(|| group_key::known_prefix(&task.extras.group, 1))??;
     Some((group, max_waiting))
 }
 

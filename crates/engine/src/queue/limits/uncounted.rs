@@ -3,7 +3,7 @@
 use crate::proto::durable::UncountedClaims;
 use crate::store::keyed_limits::{Limit, NS_PER_S};
 use crate::store::limit_capacity::{load_row, replace_row};
-use crate::store::rows::{ExpiringKey, Task, group_key};
+use crate::store::rows::{ExpiringKey, Task};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -21,9 +21,9 @@ pub fn load(view: &(impl View + ?Sized), limit: &Limit) -> Result<UncountedClaim
     load_row(view, &row_name(limit))
 }
 
-/// Whether a task lacks one of a limit's metadata keys.
+/// Whether a task escapes a limit, because it lacks one of the limit's metadata keys.
 pub fn lacks_key(limit: &Limit, task: &Task) -> bool {
-    group_key::prefix(&task.extras.group, limit.depth()).is_none()
+    limit.key_of(&task.extras.group).is_none()
 }
 
 /// Whether a task declares no cost in a limit's unit, not even 0.

@@ -71,8 +71,8 @@ pub(crate) fn delay_after_move(view: &impl View, before: &Task, state: &str) -> 
 }
 
 /// Returns the row of a task that becomes claimable. Its timeout is measured from `not_before`. If the wall time jumped
-/// to that point, the timeout starts now instead, so that a clock jump can't end it early. The same applies to its
-/// start deadline.
+/// to that point, the timeout starts now instead, so that a clock jump can't end it early. Before cluster
+/// version 11, the same applied to its start deadline.
 fn to_promoted(view: &impl View, now: Now, before: &Task) -> Task {
     let planned_ns = now.steady_at(before.not_before_ns);
     let mut after = Task {
@@ -86,7 +86,11 @@ fn to_promoted(view: &impl View, now: Now, before: &Task) -> Task {
     if let Some(start_by) = before.extras.start_by
         && view.has(version::DEADLINES_FOLLOW_DELAYS)
     {
-        let waits_ns = start_by.wall_ns.saturating_sub(before.timed_from.wall_ns);
+        let from = match before.extras.has_wall_deadline {
+            true => now,
+            false => before.timed_from,
+        };
+        let waits_ns = start_by.wall_ns.saturating_sub(from.wall_ns);
         after.extras = after.extras.with(|extras| {
             extras.start_by = Some(Now {
                 wall_ns: now.wall_ns.saturating_add(waits_ns),

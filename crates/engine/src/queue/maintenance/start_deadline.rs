@@ -3,7 +3,10 @@
 //! This happens in the first log entry whose clock has reached the deadline, before the entry's commands, so a claim
 //! never returns such a task.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use uuid::Uuid;
 
 use crate::now::Now;
 use crate::queue::base::payloads::PayloadBudget;
@@ -23,7 +26,7 @@ pub(crate) fn expire_due(
     budget: &mut PayloadBudget,
 ) -> Result<(Vec<Change>, bool), StoreError> {
     let mut changes = Vec::new();
-    let (tasks, more) = step::due_timers(view, (Timer::Expiry, queue), now.steady_ns, limit)?;
+    let (tasks, more) = due_tasks(view, queue, now, limit)?;
     for uuid in tasks {
         if budget.is_spent() {
             return Ok((changes, true));
@@ -39,6 +42,22 @@ pub(crate) fn expire_due(
         });
     }
     Ok((changes, more))
+}
+
+/// Up to `limit` tasks whose deadline has passed by either clock, and whether there are more.
+fn due_tasks(
+    view: &impl View,
+    queue: Option<&str>,
+    now: Now,
+    limit: usize,
+) -> Result<(Vec<Uuid>, bool), StoreError> {
+    let due = |timer: Timer| step::due_timers(view, (timer, queue), timer.now_ns(now), limit);
+    let ((mut tasks, more), (by_wall, more_by_wall)) = (due(Timer::Expiry)?, due(Timer::StartBy)?);
+    let listed: BTreeSet<Uuid> = tasks.iter().copied().collect();
+    tasks.extend(by_wall.into_iter().filter(|uuid| !listed.contains(uuid)));
+    let more = more || more_by_wall || tasks.len() > limit;
+    tasks.truncate(limit);
+    Ok((tasks, more))
 }
 
 /// Returns the change that archives a task as expired.
@@ -58,7 +77,10 @@ pub(crate) fn expire(view: &impl View, now: Now, before: Arc<Task>) -> Change {
 /// than predicted. The task thus still gets its full time to be started.
 fn postpone_if_delayed(view: &impl View, now: Now, before: &Task) -> Option<Task> {
     let awaits_not_before = before.delay_reason().is_some() && before.attempt == 0;
-    if !awaits_not_before || !view.has(version::DEADLINES_FOLLOW_DELAYS) {
+    if !awaits_not_before
+        || is_past_wall_deadline(before, now)
+        || !view.has(version::DEADLINES_FOLLOW_DELAYS)
+    {
         return None;
     }
     let mut after = before.clone();
@@ -77,4 +99,10 @@ fn postpone_if_delayed(view: &impl View, now: Now, before: &Task) -> Option<Task
 pub(crate) fn is_expired(task: &Task, now: Now) -> bool {
     task.start_deadline()
         .is_some_and(|deadline| deadline.at_ns <= now.steady_ns)
+        || is_past_wall_deadline(task, now)
+}
+
+fn is_past_wall_deadline(task: &Task, now: Now) -> bool {
+    task.wall_deadline()
+        .is_some_and(|deadline| deadline.at_ns <= now.wall_ns)
 }

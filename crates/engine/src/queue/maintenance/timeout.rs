@@ -6,13 +6,13 @@ use super::start_deadline;
 use crate::now::Now;
 use crate::proto::durable::{RunTimers, TimeOut};
 use crate::queue::Outcome;
-use crate::queue::base::lookup;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::{Step, due_timers, limit_or_default};
+use crate::queue::base::{interned_names, lookup};
 use crate::queue::handlers::expiry;
 use crate::queue::rules::late_cancellation;
 use crate::queue::rules::release::{Retry, to_released, with_error};
-use crate::store::rows::{Deadline, LEASE_EXPIRED, Task, Timer, TransitionKind};
+use crate::store::rows::{DEAD, Deadline, LEASE_EXPIRED, Task, Timer, TransitionKind};
 use crate::store::{Change, StoreError, TimerRange, View};
 use crate::version;
 
@@ -94,6 +94,14 @@ pub(crate) fn time_out_due(
         }
     }
     Ok((changes, more))
+}
+
+/// Whether a timeout that is given to a waiting task with these states runs. In any state but `dead`, no worker might look for it.
+pub(crate) fn runs_while_waiting(view: &impl View, state: &str, auto_target_state: &str) -> bool {
+    match view.has(version::LEASE_ONLY_TIMEOUTS) {
+        true => auto_target_state == DEAD,
+        false => !interned_names::is_default_target_state(state, auto_target_state),
+    }
 }
 
 /// A timeout is due once its deadline is strictly before the given wall time.

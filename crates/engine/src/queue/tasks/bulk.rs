@@ -15,7 +15,7 @@ use crate::queue::base::step::{Step, amend, limit_or_default, parse_uuid, reject
 use crate::queue::base::{filter, interned_names, queue_scope};
 use crate::queue::handlers::holds;
 use crate::queue::limits::byte_limit;
-use crate::queue::maintenance::{delayed, lost_values};
+use crate::queue::maintenance::{delayed, lost_values, timeout};
 use crate::queue::rules::cancellation::{self, CancelOptions};
 use crate::queue::rules::{
     declined, late_cancellation, notices, return_state, stage, transition, unique_keys,
@@ -389,10 +389,11 @@ fn to_updated(view: &impl View, now: Now, change: &durable::Change, before: &Tas
     let auto_target_state = state(&change.auto_target_state, &before.auto_target_state);
     let is_held = before.is_in_flight() && current_state == before.current_state;
     let is_ended = before.is_in_flight() && !is_held;
-    let runs =
-        is_held || !interned_names::is_default_target_state(&current_state, &auto_target_state);
+    let runs = is_held || timeout::runs_while_waiting(view, &current_state, &auto_target_state);
+    let is_retargeted =
+        auto_target_state != before.auto_target_state && view.has(version::LEASE_ONLY_TIMEOUTS);
     // The timeout is cleared if the task moves to a state that it can leave only by being claimed.
-    let is_moved = !runs && current_state != before.current_state;
+    let is_moved = !runs && (current_state != before.current_state || is_retargeted);
     let (timeout_s, given_timeout_s) = match change.timeout_s.map(|number| number.value) {
         None if is_ended || is_moved => (0, before.given_timeout_s),
         None => (before.timeout_s, before.given_timeout_s),

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use crate::now::Now;
 use crate::proto::durable::{self, Extend};
-use crate::queue::base::interned_names;
 use crate::queue::base::lookup::{Lookup, find_unsuspended};
 use crate::queue::base::step::{Step, reject};
 use crate::queue::handlers::reports;
+use crate::queue::maintenance::timeout;
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::{Progress, Task};
 use crate::store::{Change, StoreError, View};
@@ -24,9 +24,12 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
         return Ok((Outcome::Task(None), Vec::new()));
     }
     let is_unidentified = extend.target.iter().all(|target| target.attempt == 0);
+    if !is_unidentified && !before.is_in_flight() && view.has(version::LEASE_FENCING) {
+        return Ok(reject(Rejection::lease_ended(&before)));
+    }
     if is_unidentified
         && extend.timeout_s > 0
-        && starts_expiry(&before)
+        && starts_expiry(view, &before)
         && is_late(view, &extend, &before)
     {
         let (uuid, state) = (before.uuid, before.auto_target_state.clone());
@@ -48,11 +51,11 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
     })
 }
 
-/// Whether a timeout would be new, and would move a waiting task. That requires an auto target state that a client specified.
-fn starts_expiry(task: &Task) -> bool {
+/// Whether a timeout would be new, and would move a waiting task.
+fn starts_expiry(view: &impl View, task: &Task) -> bool {
     !task.is_in_flight()
         && task.timeout_s == 0
-        && !interned_names::is_default_target_state(&task.current_state, &task.auto_target_state)
+        && timeout::runs_while_waiting(view, &task.current_state, &task.auto_target_state)
 }
 
 /// Whether this may be the heartbeat of a lease that has ended. It must not start a timeout, which would move the waiting task to
@@ -66,7 +69,7 @@ fn is_late(view: &impl View, extend: &Extend, task: &Task) -> bool {
 fn to_extended(view: &impl View, now: Now, extend: Extend, before: &Task) -> Task {
     let runs = before.is_in_flight()
         || before.timeout_s > 0
-        || starts_expiry(before) && !is_late(view, &extend, before);
+        || starts_expiry(view, before) && !is_late(view, &extend, before);
     let knows_progress = view.has(version::PROGRESS);
     Task {
         timeout_s: match extend.timeout_s {

@@ -152,8 +152,8 @@ fn reason_to_stay(
 /// The ordering key of a task that is not dead, and its usage.
 fn ordering_key<'a>(view: &impl View, task: &'a Task) -> Option<(&'a str, KeyUsage)> {
     let depth = view.controls().get(&task.queue)?.settings.order_by.len();
-    let key =
-        group_key::prefix(&task.extras.group, depth).filter(|_| depth > 0 && !task.is_dead())?;
+    let key = group_key::known_prefix(&task.extras.group, depth)
+        .filter(|_| depth > 0 && !task.is_dead())?;
     let scope = UsageScope::Order(task.queue.clone());
     Some((key, view.ledger().usage().get(&scope, key)))
 }

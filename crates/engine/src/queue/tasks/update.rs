@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
 use crate::now::Now;
 use crate::proto::durable::Update;
 use crate::queue::base::lookup::{Lookup, find_unsuspended};
 use crate::queue::base::step::{Step, reject};
-use crate::queue::base::{interned_names, payloads};
+use crate::queue::base::{fencing, interned_names, payloads};
 use crate::queue::handlers::reports;
 use crate::queue::limits::consumption;
 use crate::queue::maintenance::{delayed, lost_values};
@@ -18,11 +20,14 @@ use crate::store::rows::{CachedHash, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
-pub(crate) fn step(view: &impl View, now: Now, update: Update) -> Result<Step, StoreError> {
+pub(crate) fn step(view: &impl View, now: Now, mut update: Update) -> Result<Step, StoreError> {
+    if !view.has(version::KEPT_FIELDS) {
+        (update.keeps_state, update.keeps_priority) = (false, false);
+    }
     let before = match find(view, &update)? {
         Lookup::Live(task) => task,
         Lookup::Nothing => return Ok((Outcome::Task(None), Vec::new())),
-        Lookup::Refused(refusal) => return Ok(reject(refusal)),
+        Lookup::Refused(refusal) => return reject_unless_repeated(view, &update, refusal),
     };
     let target = update.target.clone().unwrap_or_default();
     let mut after =
@@ -38,6 +43,11 @@ pub(crate) fn step(view: &impl View, now: Now, update: Update) -> Result<Step, S
         }
         after = stage::apply_to_update(view, now, &before, after);
     }
+    if !after.is_in_flight() && fencing::needs_lease(view, Some(&target)) {
+        after
+            .extras
+            .edit(|extras| extras.last_move = digest(&update));
+    }
     let (uuid, unique_key) = (after.uuid, after.extras.lost_key.clone());
     match unique_keys::reclaim_key(view, after, &mut Vec::new())? {
         Ok(after) => hand_over(view, update, before, after),
@@ -51,19 +61,41 @@ pub(crate) fn step(view: &impl View, now: Now, update: Update) -> Result<Step, S
 
 fn find(view: &impl View, update: &Update) -> Result<Lookup, StoreError> {
     let target = update.target.as_ref();
-    let found = find_unsuspended(view, target)?;
+    let found = fencing::require_lease(view, target, find_unsuspended(view, target)?);
     if matches!(found, Lookup::Live(_)) || !view.has(version::STAGES) {
         return Ok(found);
     }
     // A checkpoint's handler is still running, and must learn that it has lost its lease.
     let is_move = |task: &Task| {
-        task.last_working_state()
-            .is_none_or(|it| **it != *update.new_state)
+        let working_state = task.last_working_state();
+        !update.keeps_state && working_state.is_none_or(|it| **it != *update.new_state)
     };
     Ok(match reports::find_finishable(view, target)? {
         Lookup::Live(task) if is_move(&task) => Lookup::Live(task),
         _ => found,
     })
+}
+
+/// The retry of a move finds its lease ended by that move, and succeeds without a change.
+fn reject_unless_repeated(
+    view: &impl View,
+    update: &Update,
+    rejection: Rejection,
+) -> Result<Step, StoreError> {
+    if let Rejection::LeaseEnded { uuid, .. } = rejection
+        && let Some(task) = view.live(uuid)?
+        && task.extras.last_move == digest(update)
+    {
+        return Ok((Outcome::Task(Some(TaskRow::Live(task))), Vec::new()));
+    }
+    Ok(reject(rejection))
+}
+
+/// Identifies an attempt's move, and is never 0.
+fn digest(update: &Update) -> u64 {
+    let attempt = update.target.as_ref().map_or(0, |target| target.attempt);
+    let seed = xxh3_64_with_seed(update.new_state.as_bytes(), attempt.unsigned_abs());
+    xxh3_64_with_seed(&update.payload, seed).max(1)
 }
 
 /// Records the update, with the costs and the steps of an attempt that it ends.
@@ -109,25 +141,36 @@ fn to_updated(view: &impl View, now: Now, update: &Update, before: &Task) -> Tas
         true => before.payload.clone(),
         false => payloads::detach(&update.payload),
     };
-    let is_held = before.is_in_flight() && *before.current_state == *update.new_state;
+    let current_state = match update.keeps_state {
+        true => before.current_state.clone(),
+        false => state(&update.new_state),
+    };
+    let keeps_target = update.keeps_state
+        && interned_names::is_default_target_state(&update.new_state, &update.auto_target_state);
+    let is_held = before.is_in_flight() && before.current_state == current_state;
     let timeout_s = match update.timeout_s {
-        0 if is_held => before.timeout_s,
+        0 if is_held || keeps_target => before.timeout_s,
         given if is_held || update.times_out_waiting => given.max(0),
         _ => 0,
     };
-    let current_state = state(&update.new_state);
     let (is_delayed, not_before_ns) = delayed::delay_after_move(view, before, &current_state);
     Task {
         is_delayed,
         not_before_ns,
         current_state,
-        auto_target_state: state(&update.auto_target_state),
+        auto_target_state: match keeps_target {
+            true => before.auto_target_state.clone(),
+            false => state(&update.auto_target_state),
+        },
         timeout_s,
         given_timeout_s: match update.timeout_s {
             given if given > 0 => given,
             _ => before.given_timeout_s,
         },
-        priority: update.priority,
+        priority: match update.keeps_priority {
+            true => before.priority,
+            false => update.priority,
+        },
         payload,
         update_time_ns: now.wall_ns,
         timed_from: before.timeout_start(now),

@@ -58,8 +58,9 @@ impl Dependencies {
         checked: AuthorizedQueues,
     ) -> Result<Self, Rejection> {
         let if_part_fails = match submit.if_part_fails() {
+            durable::IfPartFails::Unspecified if !view.has(version::JOINS_WAIT) => IfPartFails::Run,
+            durable::IfPartFails::Unspecified | durable::IfPartFails::Wait => IfPartFails::Wait,
             durable::IfPartFails::Run => IfPartFails::Run,
-            durable::IfPartFails::Wait => IfPartFails::Wait,
             durable::IfPartFails::Cancel => IfPartFails::Cancel,
         };
         let (mut after, before) = (

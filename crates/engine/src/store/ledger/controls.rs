@@ -42,7 +42,8 @@ impl QueueControl {
 
     /// Whether the queue's `order_by` applies to the tasks with this group key.
     pub fn is_ordered(&self, key: &str) -> bool {
-        (1..=group_key::depth(key)).contains(&self.settings.order_by.len())
+        let depth = self.settings.order_by.len();
+        depth > 0 && group_key::known_prefix(key, depth).is_some()
     }
 
     /// A group's weight in fair scheduling, relative to the default of 1.

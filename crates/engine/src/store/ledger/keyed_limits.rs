@@ -69,8 +69,21 @@ impl Limit {
         self.kept.preparing.is_none()
     }
 
+    /// The key under which it counts the tasks of a group; `None` if it doesn't count them.
+    pub fn key_of<'a>(&self, group: &'a str) -> Option<&'a str> {
+        group_key::prefix(group, self.depth()).filter(|key| !self.exempts(key))
+    }
+
+    /// A limit on all queues ignores tasks without its key, because most queues' tasks are unrelated to it.
+    fn exempts(&self, key: &str) -> bool {
+        self.kept.queues.is_empty() && group_key::is_padded(key)
+    }
+
     /// The amount for a key; 0 means unlimited.
     pub fn amount_of(&self, key: &str) -> u64 {
+        if self.exempts(key) {
+            return 0;
+        }
         if let Some(amount) = self.amounts.get(key) {
             return *amount;
         }

@@ -230,14 +230,15 @@ impl Rules<'_> {
             let held = ours().filter(|other| other.is_in_flight()).count() as u64 + holds;
             room = room.min(settings.max_in_flight_per_group.saturating_sub(held));
         }
-        if depth == settings.order_by.len()
+        let is_ordering_key = depth == settings.order_by.len() && !group_key::is_padded(key);
+        if is_ordering_key
             && (holds > 0
                 || self.is_paused(task)
                 || ours().any(|other| waits_for(settings, task, other)))
         {
             return Ok(0);
         }
-        match depth == settings.order_by.len() {
+        match is_ordering_key {
             true => Ok(room.min(1)),
             false => Ok(room),
         }

@@ -179,6 +179,10 @@ rare_fields! {
     BackoffEnd backoff_end_ns: i64;
     /// The last attempt that exceeded its queue's time limit, and that limit in seconds.
     Overrun overrun: Option<Box<(i64, i64)>>;
+    /// The digest of the last move by an attempt, which identifies its retries.
+    LastMove last_move: u64;
+    /// Whether its start deadline also passes by the wall time.
+    WallDeadline has_wall_deadline: bool;
 }
 
 impl Extras {

@@ -9,6 +9,10 @@ use crate::store::reserved::{DIGEST_PREFIX, SEPARATOR};
 /// The longest metadata value that appears verbatim in a key; longer ones are replaced by a digest.
 const MAX_VALUE_BYTES: usize = 255;
 
+/// Stands for a value that a task lacks, so that such tasks share one amount of a limit. It begins like a digest, so no
+/// metadata value equals it.
+const MISSING_VALUE: &str = "\u{1e}(no key)";
+
 /// Starts the suffix of a side lane's key. No value contains it.
 const SIDE_LANE_MARK: char = '\u{1d}';
 /// Follows the digest of a function in such a suffix.
@@ -90,6 +94,26 @@ pub fn join<'a>(values: impl IntoIterator<Item = &'a str>) -> String {
     key
 }
 
+/// Appends placeholders to a key that has fewer than `wanted` values.
+pub fn pad(key: &mut String, wanted: usize) {
+    for _ in depth(key)..wanted {
+        if !key.is_empty() {
+            key.push(SEPARATOR);
+        }
+        key.push_str(MISSING_VALUE);
+    }
+}
+
+/// Whether a key ends with the placeholder of a missing value.
+pub fn is_padded(key: &str) -> bool {
+    key.ends_with(MISSING_VALUE)
+}
+
+/// Like [`prefix`], but none unless the task really has all of those values.
+pub fn known_prefix(key: &str, depth: usize) -> Option<&str> {
+    prefix(key, depth).filter(|key| !is_padded(key))
+}
+
 /// How many values a key has.
 pub fn depth(key: &str) -> usize {
     match without_side_lane(key) {
@@ -136,7 +160,7 @@ pub fn from_text(text: &str) -> Name {
         "" => Vec::new(),
         text => text.split('/').map(plain).collect(),
     };
-    let digest_or = |value: &str| match is_digest(value) {
+    let digest_or = |value: &str| match is_digest(value) || value == MISSING_VALUE {
         true => value.to_owned(),
         false => join([value]),
     };

@@ -66,32 +66,46 @@ pub enum Timer {
     Expiry,
     /// Never fires: lists the delayed tasks that other workers may claim early, by [`declined_position`].
     Declined,
+    /// Like `Expiry`, by the wall time, which includes the downtime of the whole cluster. The earlier of the two applies.
+    StartBy,
 }
 
 impl Timer {
     /// All kinds.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::NotBefore,
         Self::Backoff,
         Self::Timeout,
         Self::Expiry,
         Self::Declined,
+        Self::StartBy,
     ];
     /// The timers of delayed tasks.
     pub const DELAYS: [Self; 2] = [Self::NotBefore, Self::Backoff];
+    /// The timers that a log entry runs before its commands.
+    pub const BEFORE_COMMANDS: [Self; 4] =
+        [Self::NotBefore, Self::Backoff, Self::Expiry, Self::StartBy];
 
     /// The current time by this timer's clock.
     pub fn now_ns(self, now: Now) -> i64 {
         match self {
-            Self::NotBefore => now.wall_ns,
+            Self::NotBefore | Self::StartBy => now.wall_ns,
             Self::Backoff | Self::Timeout | Self::Expiry | Self::Declined => now.steady_ns,
         }
     }
 
     /// The name of its lane in the checkpoint.
     pub fn lane(self) -> &'static Name {
-        static LANES: LazyLock<[Name; 5]> = LazyLock::new(|| {
-            ["not_before", "backoff", "timeout", "expiry", "declined"].map(Name::from)
+        static LANES: LazyLock<[Name; 6]> = LazyLock::new(|| {
+            [
+                "not_before",
+                "backoff",
+                "timeout",
+                "expiry",
+                "declined",
+                "start_by",
+            ]
+            .map(Name::from)
         });
         &LANES[self as usize]
     }
@@ -155,7 +169,7 @@ pub enum IndexEntry<'a> {
 }
 
 /// The maximum number of index entries per task.
-pub const MAX_INDEX_ENTRIES: usize = 7;
+pub const MAX_INDEX_ENTRIES: usize = 8;
 
 impl Task {
     /// The task's position in the claim order of its queue and state.
@@ -207,13 +221,26 @@ impl Task {
         })
     }
 
+    /// The start deadline in wall time; `None` for a task from before cluster version 11.
+    pub fn wall_deadline(&self) -> Option<Deadline> {
+        let start_by = self
+            .extras
+            .start_by
+            .filter(|_| self.extras.has_wall_deadline)?;
+        Some(Deadline {
+            at_ns: start_by.wall_ns,
+            ..self.start_deadline()?
+        })
+    }
+
     /// The task's entries in the index of timers.
-    pub fn timers(&self) -> [Option<(Timer, Deadline)>; 4] {
+    pub fn timers(&self) -> [Option<(Timer, Deadline)>; 5] {
         [
             self.delay_timer(),
             self.deadline().map(|due| (Timer::Timeout, due)),
             self.start_deadline().map(|due| (Timer::Expiry, due)),
             self.declined_place().map(|place| (Timer::Declined, place)),
+            self.wall_deadline().map(|due| (Timer::StartBy, due)),
         ]
     }
 
@@ -236,7 +263,10 @@ impl Task {
         });
         let queue = &self.queue;
         let entry = |(timer, due)| IndexEntry::Timer { queue, timer, due };
-        let [delay, timeout, expiry, declined] = self.timers().map(|timer| timer.map(entry));
-        [ready, unique, leased, delay, timeout, expiry, declined]
+        let [delay, timeout, expiry, declined, start_by] =
+            self.timers().map(|timer| timer.map(entry));
+        [
+            ready, unique, leased, delay, timeout, expiry, declined, start_by,
+        ]
     }
 }

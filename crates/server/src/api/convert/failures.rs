@@ -36,7 +36,6 @@ pub fn translate_fail(
         false => request.retry_after.max(1),
     };
     validate::retry_after("retry_after", retry_after_s)?;
-    validate::message("message", &request.message)?;
     validate::not_negative("fallback_max_attempts", request.fallback_max_attempts)?;
     validate::payload("payload", &request.payload, max_payload_bytes)?;
     validate::not_before("retry_at", request.retry_at)?;
@@ -51,7 +50,7 @@ pub fn translate_fail(
     Ok(durable::Fail {
         target: Some(with_report(target, request.handler)?),
         retry_after_s,
-        message: request.message,
+        message: truncate_message(request.message),
         not_tried: request.not_tried,
         used: valid_usage(request.used, warnings),
         pause_limits: valid_limit_names(request.pause_limits, warnings),
@@ -84,8 +83,6 @@ pub fn translate_release(
     if request.cause != i32::from(request.cause()) {
         return validate::invalid("cause", "unknown enum value");
     }
-    let mut message = request.message;
-    message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
     Ok(durable::Release {
         target: Some(with_report(
             attempt_target(request.uuid, request.attempt)?,
@@ -97,9 +94,14 @@ pub fn translate_release(
         used: valid_usage(request.used, warnings),
         // Both enums use the same numbers.
         cause: request.cause,
-        message,
+        message: truncate_message(request.message),
         worker_id,
     })
+}
+
+fn truncate_message(mut message: String) -> String {
+    message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
+    message
 }
 
 fn valid_usage(used: BTreeMap<String, i64>, warnings: &mut Vec<String>) -> BTreeMap<String, u64> {

@@ -87,8 +87,11 @@ pub fn task_without_payload(row: &TaskRow) -> api::Task {
             parts: saturating_i64(join.parts),
             left: saturating_i64(join.left),
             is_held_back: join.is_held,
-            // Both enums use the same numbers.
-            if_part_fails: join.if_part_fails as i32,
+            if_part_fails: i32::from(match join.if_part_fails {
+                crate::store::rows::IfPartFails::Run => api::IfPartFails::Run,
+                crate::store::rows::IfPartFails::Wait => api::IfPartFails::Wait,
+                crate::store::rows::IfPartFails::Cancel => api::IfPartFails::Cancel,
+            }),
         }),
         run: copy_name(&extras.run),
         failed_attempts: extras.failures,

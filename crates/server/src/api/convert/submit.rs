@@ -57,7 +57,7 @@ impl Translator {
         let client_uuid = (!uuid.is_empty()).then(|| validate::uuid("uuid", &uuid));
         let client_uuid = client_uuid.transpose()?;
         let current_state = or_default(current_state, &self.defaults.current_state);
-        let times_out_waiting = self.as_original || !auto_target_state.is_empty();
+        let times_out_waiting = self.times_out_waiting(&auto_target_state);
         let auto_target_state = match auto_target_state.as_str() {
             "" => [&*current_state, "-working"].concat(),
             _ => auto_target_state,

@@ -10,6 +10,7 @@ use super::results::ResultLimits;
 use super::validate::{self, CheckResult};
 use crate::api::wire::entry_counts::MAX_FURTHER_TASKS;
 use crate::proto::{durable, v1alpha1 as api};
+use crate::store::rows::{DEAD, Statuses};
 
 const MAX_QUEUE_WEIGHT: i64 = 1000;
 
@@ -134,8 +135,11 @@ impl Translator {
         )?;
         validate::name("new_state", &request.new_state)?;
         validate::payload("payload", &request.payload, self.max_payload_bytes)?;
+        self.reject_finished_state(&request.new_state)?;
+        let keeps_state = target.attempt > 0 && request.new_state.is_empty();
+        let keeps_priority = target.attempt > 0 && request.priority.is_none();
         let new_state = or_default(request.new_state, "updated");
-        let times_out_waiting = self.as_original || !request.auto_target_state.is_empty();
+        let times_out_waiting = self.times_out_waiting(&request.auto_target_state);
         let auto_target_state = match request.auto_target_state.as_str() {
             "" => format!("{new_state}-working"),
             _ => request.auto_target_state,
@@ -146,7 +150,9 @@ impl Translator {
             new_state,
             auto_target_state,
             timeout_s: request.timeout.max(-1),
-            priority: request.priority,
+            priority: request.priority.unwrap_or(0),
+            keeps_state,
+            keeps_priority,
             payload: request.payload,
             times_out_waiting,
             as_original: self.as_original,
@@ -157,6 +163,26 @@ impl Translator {
                 .transpose()?,
             used: limit_fields::parse_costs("used", request.used)?,
         })
+    }
+
+    /// Whether a task's timeout runs while it waits. In any state but `dead`, no worker might look for the task.
+    pub(super) fn times_out_waiting(&self, auto_target_state: &str) -> bool {
+        self.as_original || auto_target_state == DEAD
+    }
+
+    /// Rejects a move to a state that has the name of a finished status, because the task would stay live.
+    ///
+    /// # Errors
+    /// If the state has such a name.
+    pub fn reject_finished_state(&self, new_state: &str) -> CheckResult {
+        let mut finished = Statuses::FINISHED.iter();
+        if self.as_original || !finished.any(|status| status.name() == new_state) {
+            return Ok(());
+        }
+        let why = format!(
+            "{new_state:?} is reserved for finished tasks; complete or cancel the task instead (CompleteTask, CancelTask), or choose another name"
+        );
+        validate::invalid("new_state", why)
     }
 
     /// Translates a completion and the tasks that are submitted with it.
@@ -232,6 +258,7 @@ impl Translator {
             true => durable::Target {
                 queue: String::new(),
                 current_state: String::new(),
+                has_ignored_state: !target.current_state.is_empty(),
                 ..target
             },
             false => target,

@@ -2,18 +2,6 @@
 
 use crate::proto::durable::Update;
 use crate::queue::{Outcome, TaskRow};
-use crate::store::rows::Statuses;
-
-/// The warning for a move to a state with the name of a finished status.
-pub fn finished_state_warning(state: &str) -> Option<String> {
-    let mut finished = Statuses::FINISHED.iter();
-    finished.any(|status| status.name() == state).then(|| {
-        format!(
-            "a task that moves to the state {state:?} is not finished, and waits there for a worker; \
-             to finish a task, complete or cancel it"
-        )
-    })
-}
 
 /// The facts about an update that its warnings depend on.
 #[derive(Clone, Copy)]
@@ -45,7 +33,6 @@ impl UpdateWarnings {
              use the claim's override_timeout, or UpdateTasks"
                 .to_owned()
         });
-        let state = finished_state_warning(&task.current_state);
-        state.into_iter().chain(lease).collect()
+        Vec::from_iter(lease)
     }
 }

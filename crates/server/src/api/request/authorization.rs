@@ -172,6 +172,8 @@ pub struct RoleCheck<'a> {
     caller: &'a Caller,
     /// Tasks whose queue must be looked up, each with the roles required on that queue.
     tasks: Vec<TaskCheck>,
+    /// Tasks that were authorized by the queue in the request. In any other queue, they count as nonexistent.
+    named: CheckedTasks,
 }
 
 impl RoleCheck<'_> {
@@ -225,15 +227,17 @@ impl RoleCheck<'_> {
         attempt: i64,
     ) -> Result<(), AccessDenied> {
         self.require(any_of, RoleScope::AnyQueue)?;
-        if !queue.is_empty() && attempt == 0 && !self.permits.as_original {
-            return self.require(any_of, RoleScope::Queue(queue));
+        if self.caller.has_role(any_of, RoleScope::AllQueues) {
+            return Ok(());
         }
         // Validation rejects malformed uuids later.
-        if let Ok(uuid) = Uuid::parse_str(uuid)
-            && !self.caller.has_role(any_of, RoleScope::AllQueues)
-        {
-            self.tasks.push((uuid, attempt, any_of));
+        let uuid = Uuid::parse_str(uuid).ok();
+        if !queue.is_empty() && attempt == 0 && !self.permits.as_original {
+            self.named
+                .extend(uuid.map(|uuid| (uuid, Some(queue.to_owned()))));
+            return self.require(any_of, RoleScope::Queue(queue));
         }
+        self.tasks.extend(uuid.map(|uuid| (uuid, attempt, any_of)));
         Ok(())
     }
 
@@ -417,27 +421,21 @@ impl Authorizer {
         caller: &Caller,
         request: &dyn AccessControlled,
     ) -> Result<CheckedTasks, Status> {
-        if !caller.is_unrestricted() {
-            let tasks = self.check_roles(caller, request)?;
-            if !tasks.is_empty() {
-                return Box::pin(self.check_tasks(caller, tasks)).await;
-            }
+        if caller.is_unrestricted() {
+            return Ok(CheckedTasks::new());
         }
-        Ok(CheckedTasks::new())
-    }
-
-    fn check_roles(
-        &self,
-        caller: &Caller,
-        request: &dyn AccessControlled,
-    ) -> Result<Vec<TaskCheck>, AccessDenied> {
         let mut needs = RoleCheck {
             permits: self,
             caller,
             tasks: Vec::new(),
+            named: CheckedTasks::new(),
         };
         request.check(&mut needs)?;
-        Ok(needs.tasks)
+        let (tasks, mut seen) = (needs.tasks, needs.named);
+        if !tasks.is_empty() {
+            seen.extend(Box::pin(self.check_tasks(caller, tasks)).await?);
+        }
+        Ok(seen)
     }
 
     /// Looks up the queues of tasks and checks the caller's roles on them. A lagging node may have missed a submit

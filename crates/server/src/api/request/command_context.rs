@@ -189,6 +189,8 @@ pub fn bind_target(target: &mut Option<Target>, tasks: &CheckedTasks) {
 /// Makes a target match no task.
 pub fn make_unmatchable(target: &mut Target) {
     target.queue = UNMATCHABLE_QUEUE.to_owned();
+    // Otherwise, the rejection of the mismatch would name the task's queue.
+    target.checked_queue = UNMATCHABLE_QUEUE.to_owned();
     // A retry that specifies its attempt would get a response regardless of the queue.
     target.attempt = 0;
 }
@@ -241,7 +243,10 @@ mod tests {
             (target.queue, target.checked_queue, target.attempt)
         };
         assert_eq!(bound(1), (String::new(), "mail".into(), 1));
-        assert_eq!(bound(2), (UNMATCHABLE_QUEUE.into(), String::new(), 0));
+        assert_eq!(
+            bound(2),
+            (UNMATCHABLE_QUEUE.into(), UNMATCHABLE_QUEUE.into(), 0)
+        );
         // An unchecked task means that the caller is authorized for all queues.
         assert_eq!(bound(9), (String::new(), String::new(), 1));
     }

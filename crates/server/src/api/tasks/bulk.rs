@@ -73,6 +73,9 @@ pub async fn requeue_tasks(
     request: api::RequeueTasksRequest,
     terms: CommandContext,
 ) -> Result<(api::RequeueTasksResponse, i64), Status> {
+    backend
+        .translator
+        .reject_finished_state(&request.new_state)?;
     let act = translate_requeue(&request)?;
     run(backend, "RequeueTasks", request.target, act, terms).await
 }
@@ -82,6 +85,9 @@ pub async fn update_tasks(
     request: api::UpdateTasksRequest,
     terms: CommandContext,
 ) -> Result<(api::UpdateTasksResponse, i64), Status> {
+    backend
+        .translator
+        .reject_finished_state(&request.new_state)?;
     let mut act = translate_update(&request, backend.translator.max_payload_bytes)?;
     let filter = request.target.as_ref().and_then(|it| it.filter.as_ref());
     if let Act::Change(change) = &mut act

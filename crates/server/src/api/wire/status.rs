@@ -137,6 +137,7 @@ impl GrpcError for Rejection {
             Rejection::StaleAttempt { .. }
             | Rejection::LeaseEnded { .. }
             | Rejection::LateCheckpoint { .. }
+            | Rejection::Mismatch { .. }
             | Rejection::WrongWait { .. }
             | Rejection::RecordTotal { .. }
             | Rejection::AcceptsNoSignal { .. } => Code::FailedPrecondition,
@@ -173,6 +174,7 @@ impl GrpcError for Rejection {
             Rejection::StaleAttempt { .. }
             | Rejection::LeaseEnded { .. }
             | Rejection::LateCheckpoint { .. } => Reason::LeaseLost,
+            Rejection::Mismatch { .. } => Reason::TaskMismatch,
             Rejection::UuidTaken { .. } => Reason::UuidTaken,
             Rejection::KeyTaken { .. } => Reason::UniqueKeyTaken,
             Rejection::QueueFull { .. } | Rejection::QueueBytesFull { .. } => Reason::QueueFull,

@@ -123,7 +123,7 @@ fn move_request(task: &Task, state: &str, completion: CompleteTaskRequest) -> Up
             true => task.current_state.clone(),
             false => String::new(),
         },
-        priority: task.priority,
+        priority: Some(task.priority),
         used: completion.used,
         clear_steps: true,
         ..TaskRef::from(task).into()

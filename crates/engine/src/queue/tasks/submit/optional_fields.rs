@@ -60,6 +60,7 @@ pub(super) fn new_extras(view: &impl View, starts: Now, submit: Submit) -> Extra
                 steady_ns: starts.steady_ns.saturating_add(waits_ns),
             }
         }),
+        has_wall_deadline: waits_s.is_some() && view.has(version::WALL_DEADLINES),
         unique_key: unique_key.into(),
         run: match has_results {
             true => run.into(),

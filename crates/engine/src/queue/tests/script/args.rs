@@ -184,7 +184,8 @@ pub fn read_submit(name: &str, args: &mut ArgumentConsumer) -> Result<durable::S
         uuids.extend(names.map(|name| bytes_of(uuid_of(name))));
     }
     submit.set_if_part_fails(match args.take_key("if_part_fails") {
-        None => durable::IfPartFails::Run,
+        None => durable::IfPartFails::Unspecified,
+        Some("run") => durable::IfPartFails::Run,
         Some("wait") => durable::IfPartFails::Wait,
         Some("cancel") => durable::IfPartFails::Cancel,
         Some(what) => return Err(format!("cannot {what}").into()),

@@ -537,8 +537,11 @@ impl Script {
             }),
             "update" => {
                 let auto = args.take_key("auto");
+                let keeps = read_names(args.take_key("keep").unwrap_or_default());
                 Kind::Update(durable::Update {
                     target: Some(self.read_target(args)?),
+                    keeps_state: keeps.contains(&"state".to_owned()),
+                    keeps_priority: keeps.contains(&"priority".to_owned()),
                     new_state: args.take_key("to").unwrap_or("updated").into(),
                     times_out_waiting: auto.is_some(),
                     as_original: read_number(args, "as_original")? > 0,
@@ -732,6 +735,7 @@ impl Script {
                 .map_or_else(|| own(|task| &task.current_state), Into::into),
             attempt: read_number(args, "attempt")?,
             handler: args::read_report(args)?,
+            has_ignored_state: false,
         })
     }
 }

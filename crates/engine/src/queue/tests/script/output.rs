@@ -381,6 +381,7 @@ pub fn print_settings(settings: &durable::QueueSettings) -> Result<String> {
 
 pub fn print_rejection(refusal: &Rejection) -> String {
     match refusal {
+        Rejection::Mismatch { queue, state, .. } => format!("refused: in {queue}/{state}"),
         Rejection::LateCheckpoint { state, .. } => format!("refused: no longer held in {state}"),
         Rejection::StaleAttempt {
             uuid,

@@ -22,7 +22,7 @@ pub fn template_to_request(submit: durable::Submit) -> api::SubmitTaskRequest {
         max_attempts,
         backoff,
         is_default_timeout,
-        times_out_waiting,
+        times_out_waiting: _,
         queue_max_attempts,
         queue_backoff,
         keeps_result,
@@ -39,11 +39,11 @@ pub fn template_to_request(submit: durable::Submit) -> api::SubmitTaskRequest {
     } = submit;
     api::SubmitTaskRequest {
         queue,
-        current_state,
-        auto_target_state: match times_out_waiting {
-            true => auto_target_state,
-            false => String::new(),
+        auto_target_state: match auto_target_state == format!("{current_state}-working") {
+            true => String::new(),
+            false => auto_target_state,
         },
+        current_state,
         timeout: match is_default_timeout {
             true => 0,
             false => timeout_s,
