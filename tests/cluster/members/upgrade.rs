@@ -53,41 +53,26 @@ async fn let_two_die(apis: &[Api]) {
     }
 }
 
-/// The first release has no runs, so its tasks are canceled by queue.
-async fn cancel(apis: &[Api], run: String, has_runs: bool) {
-    let by_run = CancelRunRequest {
+async fn cancel(apis: &[Api], run: String) {
+    let request = CancelRunRequest {
         run,
         ..Default::default()
     };
-    let by_queue = CancelTasksRequest {
-        target: Some(BulkTarget {
-            filter: Some(TaskFilter {
-                queue: LIMITED.into(),
-                ..Default::default()
-            }),
-            ..Default::default()
-        }),
-        ..Default::default()
-    };
     call(apis, async |mut api| {
-        if has_runs {
-            api.client.cancel_run(by_run.clone()).await.map(drop)
-        } else {
-            api.client.cancel_tasks(by_queue.clone()).await.map(drop)
-        }
+        api.client.cancel_run(request.clone()).await.map(drop)
     })
     .await
     .unwrap();
 }
 
 /// One round: tasks of a run die in a limited queue, are requeued, and their run is canceled.
-async fn round(apis: &[Api], number: usize, has_runs: bool) {
+async fn round(apis: &[Api], number: usize) {
     let run = format!("upgrade-{number}");
     let submit = || SubmitTaskRequest {
         queue: LIMITED.into(),
-        run: if has_runs { run.clone() } else { String::new() },
+        run: run.clone(),
         max_attempts: 1,
-        keep_result: has_runs,
+        keep_result: true,
         ..Default::default()
     };
     for _ in 0..MAX_WAITING {
@@ -119,7 +104,7 @@ async fn round(apis: &[Api], number: usize, has_runs: bool) {
     })
     .await
     .unwrap();
-    cancel(apis, run, has_runs).await;
+    cancel(apis, run).await;
     // Its tasks are canceled in steps: the next round needs their room.
     wait_until("room in the queue", async || {
         let counts = GetQueueTaskCountsRequest {};
@@ -188,7 +173,7 @@ async fn an_earlier_release_is_upgraded_without_an_error() {
     let rounds = async {
         let mut number = 0;
         while !is_over.load(Ordering::SeqCst) {
-            round(&apis, number, before > 1).await;
+            round(&apis, number).await;
             number += 1;
         }
         number

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use corndogs_clock::simulation;
 use corndogs_cluster::node::health::Health;
+use corndogs_protocol::version;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use turmoil::Sim;
@@ -221,7 +222,9 @@ impl Nemesis {
     /// The node's volume is lost, or replaced by an old copy.
     fn inject_volume_fault(&mut self, sim: &mut Sim<'_>, node: u64, now_ms: u64) {
         let has_trouble = self.volumes.trouble.is_some() || with_world(|world| world.is_automatic);
-        if has_trouble || self.is_down(node) {
+        // A new cluster needs all of its members until they have agreed on a version.
+        let version = with_world(|world| Some(world.nodes[&node].node.as_ref()?.version()));
+        if has_trouble || self.is_down(node) || version == Some(version::FIRST) {
             return;
         }
         let Some(last) = last_index(node) else {

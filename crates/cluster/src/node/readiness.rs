@@ -17,8 +17,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// After this long without a leader or a quorum, calls are rejected immediately, since waiting would be pointless.
 const ISOLATED_AFTER: Duration = Duration::from_millis(2000);
 
-/// How long after bootstrap a cluster may take to agree on its version.
-const BOOTSTRAP_GRACE_NS: i64 = 10_000_000_000;
 /// A node that isn't ready after this long logs the reason, and logs it again whenever it changes.
 const SLOW_START_AFTER: Duration = Duration::from_secs(5);
 
@@ -162,9 +160,8 @@ async fn become_ready(node: &Node, status: &GroupStatus, first_target: u64) {
         raise_initial_version(node).await;
     }
     if is_new_cluster(node) {
-        let what =
-            "waiting for the members of the new cluster to agree on the cluster version".to_owned();
-        node.health.set(Health::Starting(what));
+        let what = "waiting for all members to agree on a cluster version above 1; start each of them with this release, and without --hold-version 1";
+        set_catching_up(node, what);
         return;
     }
     if node.peers.fence().is_some() {
@@ -204,11 +201,9 @@ impl Node {
     }
 }
 
-/// Whether the cluster was bootstrapped only recently, and its members have not yet agreed on a version. After the
-/// grace period, nodes stop waiting for a member that has become unavailable.
+/// Whether the members have not yet agreed on a version. Until then, commands would lack every later fix.
 fn is_new_cluster(node: &Node) -> bool {
-    let is_first = node.version() == version::FIRST && node.agreed_version > version::FIRST;
-    is_first && node.clock.now().steady_ns < BOOTSTRAP_GRACE_NS
+    node.version() == version::FIRST && node.agreed_version > version::FIRST
 }
 
 async fn raise_initial_version(node: &Node) {
