@@ -17,14 +17,24 @@ RELEASED = Path(__file__).with_name("released.binpb")
 DELIBERATE_BREAKS = {
     ".corndogs.v1alpha1.BulkTarget.max_tasks: was `int64 maxTasks = 3`, is `optional int64 maxTasks = 3`",
     ".corndogs.v1alpha1.IfPartFails.IF_PART_FAILS_RUN: was `0`, is `3`",
+    ".corndogs.v1alpha1.PutScheduleRequest.paused: was `bool paused = 4`, is `optional bool paused = 4`",
     ".corndogs.v1alpha1.UpdateTaskRequest.priority: was `int64 priority = 8`, is `optional int64 priority = 8`",
 }
 
 
 def compile_directory(directory: Path) -> FileDescriptorSet:
-    names = sorted(path.relative_to(directory).as_posix() for path in directory.rglob("*.proto"))
+    names = sorted(
+        path.relative_to(directory).as_posix() for path in directory.rglob("*.proto")
+    )
     with tempfile.NamedTemporaryFile() as output:
-        command = [sys.executable, "-m", "grpc_tools.protoc", "-I.", f"-o{output.name}", *names]
+        command = [
+            sys.executable,
+            "-m",
+            "grpc_tools.protoc",
+            "-I.",
+            f"-o{output.name}",
+            *names,
+        ]
         subprocess.run(command, cwd=directory, check=True)
         return FileDescriptorSet.FromString(output.read())
 
@@ -41,7 +51,11 @@ def load_released() -> FileDescriptorSet:
 
 
 def accidental_breaks(protocol: FileDescriptorSet) -> list[str]:
-    return [found for found in find_breaks(load_released(), protocol) if found not in DELIBERATE_BREAKS]
+    return [
+        found
+        for found in find_breaks(load_released(), protocol)
+        if found not in DELIBERATE_BREAKS
+    ]
 
 
 def store_release(commit: str) -> None:
