@@ -33,6 +33,7 @@ impl EntryTimer {
         match command.kind {
             Some(
                 Kind::Bulk(_)
+                | Kind::EraseErrors(_)
                 | Kind::FailOverdue(_)
                 | Kind::Forget(_)
                 | Kind::ForgetEarly(_)

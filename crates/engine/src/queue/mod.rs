@@ -229,6 +229,9 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::DiscardValues(discard)) if view.has(version::VALUE_REPAIR) => {
             return maintenance::lost_values::apply(store, &discard);
         }
+        Some(Kind::EraseErrors(erase)) if view.has(version::ERROR_DELETION) => {
+            return maintenance::erase_errors::apply(store, &erase);
+        }
         Some(Kind::UndoClaim(undo)) if view.has(version::UNRECEIVED_CLAIMS) => {
             return tasks::unreceived_claims::apply(store, now, undo);
         }

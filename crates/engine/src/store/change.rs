@@ -66,6 +66,19 @@ pub enum Change {
     },
     /// Keeps a task from a just-purged bucket in the archive, in the bucket of the current log entry.
     Rearchive(Arc<Task>),
+    /// Replaces an archived task's row, which keeps its bucket, labels and counted size.
+    AmendArchived {
+        /// The key of its bucket.
+        key: BucketKey,
+        /// The bucket with its new sum of hashes.
+        bucket: Bucket,
+        /// The previous row, as read from the view.
+        before: Arc<Task>,
+        /// The new row.
+        after: Arc<Task>,
+    },
+    /// Errors were erased, so the node must count the causes of failures again. This changes no row.
+    ForgetCauses,
     /// Adds an expiring row under an unused key.
     Remember {
         /// Its key.
@@ -163,6 +176,8 @@ impl Change {
             Self::Complete { before, .. } | Self::Cancel { before, .. } => (Some(before), None),
             Self::PurgeArchive { .. }
             | Self::Rearchive(_)
+            | Self::AmendArchived { .. }
+            | Self::ForgetCauses
             | Self::Remember { .. }
             | Self::Forget { .. }
             | Self::Link { .. }

@@ -4,7 +4,6 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_name;
-use corndogs_console::notice::print_note;
 
 use super::lookup::TaskLookup;
 use crate::cli::connection::client::{MutationFlags, TaskService};
@@ -13,9 +12,9 @@ use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
 use crate::cli::output::command_result::CommandOutput;
 use crate::proto::v1alpha1::DeleteTaskLogsRequest;
 
-/// Delete the logs of all attempts of a task
+/// Delete the logs and errors of a task
 ///
-/// The task, its errors and its history remain. If an attempt is still running, the rest of its log is dropped too.
+/// The task and its history remain, without their error messages. If an attempt is still running, the rest of its log is dropped too.
 #[derive(Debug, Args)]
 pub struct DeleteTaskLogs {
     #[command(flatten)]
@@ -34,9 +33,9 @@ impl DeleteTaskLogs {
     }
 }
 
-/// Delete the logs of all attempts that ran in a queue
+/// Delete the logs and errors of all tasks of a queue
 ///
-/// The tasks, their errors and their histories remain. If such an attempt is still running, the rest of its log is dropped too. The command asks for
+/// This includes the logs that moved tasks wrote in the queue. The tasks and their histories remain, without their error messages. If an attempt is still running, the rest of its log is dropped too. The command asks for
 /// confirmation; without a terminal, --yes is required.
 #[derive(Debug, Args)]
 pub struct DeleteQueueLogs {
@@ -51,7 +50,10 @@ pub struct DeleteQueueLogs {
 
 impl DeleteQueueLogs {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        let logs = format!("all task logs of the queue {}", escape_name(&self.queue));
+        let logs = format!(
+            "all task logs and errors of the queue {}",
+            escape_name(&self.queue)
+        );
         if self.confirmation.should_ask() {
             confirm(&format!("Delete {logs}?"))?;
         } else if !self.confirmation.yes {
@@ -69,24 +71,26 @@ impl DeleteQueueLogs {
     }
 }
 
-/// Fails with `if_none` if there was no log.
+/// Fails with `if_none` if there was neither a log nor an error.
 async fn delete(
     flags: &MutationFlags,
     request: DeleteTaskLogsRequest,
     if_none: Option<String>,
 ) -> Result<CommandOutput, CommandError> {
     let response = flags.mutate(request, TaskService::delete_task_logs).await?;
-    if let Some(message) = if_none.filter(|_| response.deleted == 0) {
+    if let Some(message) = if_none.filter(|_| response.deleted + response.erased == 0) {
         return Err(CommandError::Failed(message));
     }
-    if response.deleted > 0 {
-        print_note("errors are not part of a log, and remain; they can quote a program's output");
-    }
-    flags
-        .client
-        .render(&response, |response| match response.deleted {
+    flags.client.render(&response, |response| {
+        let logs = match response.deleted {
             0 => "no logs were stored\n".to_owned(),
             1 => "deleted the log of 1 attempt\n".to_owned(),
             attempts => format!("deleted the logs of {attempts} attempts\n"),
-        })
+        };
+        match response.erased {
+            0 => logs,
+            1 => logs + "erased the errors of 1 task\n",
+            tasks => format!("{logs}erased the errors of {tasks} tasks\n"),
+        }
+    })
 }

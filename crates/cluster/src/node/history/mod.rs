@@ -7,6 +7,7 @@
 mod archive;
 mod archive_stats;
 mod dead_tasks;
+mod error_erasure;
 mod eviction;
 mod log_deletion;
 mod logs;

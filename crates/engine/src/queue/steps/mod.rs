@@ -8,6 +8,7 @@ pub(super) mod children;
 pub(super) mod clear;
 pub(super) mod discard;
 pub(super) mod editor;
+pub(super) mod erasure;
 pub(super) mod failures;
 pub(super) mod handover;
 pub mod inbox;

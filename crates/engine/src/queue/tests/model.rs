@@ -273,6 +273,7 @@ impl Model {
             | Kind::DiscardValues(_)
             | Kind::PurgeDead(_)
             | Kind::FailOverdue(_)
+            | Kind::EraseErrors(_)
             | Kind::RecordIncidents(_)
             | Kind::CancelRun(_) => ModelResponse::Task(None),
         }

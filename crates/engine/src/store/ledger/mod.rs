@@ -211,6 +211,10 @@ impl Ledger {
                 self.add_to_bucket(task);
                 Ok(())
             }
+            Change::AmendArchived { before, after, .. } => {
+                self.add_hash(after.hash().wrapping_sub(before.hash()));
+                Ok(())
+            }
             Change::Remember {
                 key,
                 row,
@@ -235,7 +239,7 @@ impl Ledger {
                 self.header.version = *version;
                 Ok(())
             }
-            Change::TakeOver { .. } | Change::Refuse { .. } => Ok(()),
+            Change::TakeOver { .. } | Change::Refuse { .. } | Change::ForgetCauses => Ok(()),
             Change::Document { key, before, after } => {
                 self.subtract_hash(before.as_ref().map_or(0, |before| key.hash(before)));
                 self.add_hash(after.as_ref().map_or(0, |after| key.hash(after)));

@@ -435,6 +435,12 @@ impl ViewMut for MemoryStore {
             }
             Change::PurgeArchive { key, bucket } => self.purge_bucket(key, bucket)?,
             Change::Rearchive(task) => self.insert_archived(task)?,
+            Change::AmendArchived {
+                key, bucket, after, ..
+            } => {
+                self.buckets.insert(key.clone(), bucket.clone());
+                self.archive.insert(after.uuid, after.clone());
+            }
             Change::Remember {
                 key,
                 row,
@@ -451,8 +457,8 @@ impl ViewMut for MemoryStore {
                     return Err(StoreError::corrupt("links", detail));
                 }
             }
-            // This store has no worker streams.
-            Change::TakeOver { .. } | Change::Refuse { .. } => {}
+            // This store has no worker streams or failure counts.
+            Change::TakeOver { .. } | Change::Refuse { .. } | Change::ForgetCauses => {}
             // Only the ledger keeps these.
             Change::RaiseVersion(_) | Change::Document { .. } => {}
         }

@@ -7,6 +7,7 @@ mod workflows;
 
 use std::sync::Arc;
 
+use super::failed_tasks::FailedTaskTracker;
 use super::offers::Offers;
 use super::span_collector;
 use super::state::StoreState;
@@ -59,6 +60,10 @@ impl ViewMut for StoreState {
                 self.tables.labels.insert(task, true);
                 self.insert_archived(task)?;
             }
+            Change::AmendArchived {
+                key, bucket, after, ..
+            } => self.amend_archived(key, bucket, after),
+            Change::ForgetCauses => self.troubled = FailedTaskTracker::default(),
             Change::Remember {
                 key,
                 row,

@@ -78,6 +78,8 @@ pub(super) fn record_change(open: &mut OpenMinute, change: &Change, now_ns: i64,
         | Change::Amend { .. }
         | Change::PurgeArchive { .. }
         | Change::Rearchive(_)
+        | Change::AmendArchived { .. }
+        | Change::ForgetCauses
         | Change::Remember { .. }
         | Change::Forget { .. }
         | Change::Link { .. }

@@ -53,6 +53,41 @@ fn finished(seq: u64) -> [Change; 2] {
 }
 
 #[test]
+fn amended_archived_tasks_keep_their_labels_and_leave_no_entry_after_their_purge() {
+    let mut harness = Harness::new();
+    for tasks in [0..40, 40..80] {
+        apply(&mut harness, tasks.flat_map(finished).collect());
+    }
+    for is_purged_in_same_entry in [true, false] {
+        let (key, mut bucket) = harness.log.model.next_bucket(None).unwrap().unwrap();
+        let before = harness.log.model.archived(bucket.uuids[1]).unwrap();
+        let before = before.unwrap();
+        let mut after = (*before).clone();
+        after.extras.edit(|extras| extras.last_error = "new".into());
+        let difference = after.hash().wrapping_sub(before.hash());
+        bucket.hash_sum = bucket.hash_sum.wrapping_add(difference);
+        let mut changes = vec![Change::AmendArchived {
+            key: key.clone(),
+            bucket: bucket.clone(),
+            before,
+            after: Arc::new(after),
+        }];
+        if !is_purged_in_same_entry {
+            apply(&mut harness, std::mem::take(&mut changes));
+            harness.reopen();
+        }
+        changes.push(Change::PurgeArchive { key, bucket });
+        apply(&mut harness, changes);
+        harness.reopen();
+        assert_eq!(harness.store().lock().header(), harness.log.model.header());
+    }
+    let store = harness.store().lock();
+    for table in [Table::Labels, Table::Listed] {
+        assert_eq!(store.disk().unwrap().row_count(table).unwrap(), 0);
+    }
+}
+
+#[test]
 fn index_follows_the_archive_and_is_empty_after_its_purge() {
     let mut harness = Harness::new();
     for tasks in [0..40, 40..700, 700..800, 800..1400, 1400..1450] {

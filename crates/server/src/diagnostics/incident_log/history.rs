@@ -161,6 +161,11 @@ impl IncidentLog {
 
     /// The command that stores the changes, if there are any.
     pub fn changes(&self) -> Option<RecordIncidents> {
+        Some(self.next_revision()).filter(|it| it.written.len() + it.deleted.len() > 0)
+    }
+
+    /// The command that stores the changes, and invalidates the commands that were built from the same revision.
+    pub fn next_revision(&self) -> RecordIncidents {
         let changed = self.entries.iter().filter_map(|one| {
             let old = self.stored.get(&one.id);
             let new = old
@@ -169,7 +174,7 @@ impl IncidentLog {
             (old != Some(&new)).then(|| (one.id.clone(), new))
         });
         let kept: BTreeSet<_> = self.entries.iter().map(|one| &one.id).collect();
-        let record = RecordIncidents {
+        RecordIncidents {
             header: Some(IncidentHeader {
                 revision: self.header.revision + 1,
                 ..self.header.clone()
@@ -182,8 +187,7 @@ impl IncidentLog {
                 .cloned()
                 .collect(),
             notification: None,
-        };
-        (record.written.len() + record.deleted.len() > 0).then_some(record)
+        }
     }
 }
 

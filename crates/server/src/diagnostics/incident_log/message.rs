@@ -1,10 +1,11 @@
-//! The body of a notification, in the format of a chat service.
+//! The body of a notification, in the format of a chat service. It contains no errors or causes, because they can quote secrets.
 
 use bytes::Bytes;
 use corndogs_clock::durations;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+use super::error_text::without_errors;
 use super::notices::{Event, Notice};
 use crate::config::{ClusterName, MessageFormat};
 use crate::proto::rfc3339;
@@ -159,12 +160,10 @@ impl Line {
         let incident = &notice.incident;
         // An outage of the webhook can delay a message by hours.
         let since = rfc3339(incident.since).replace('T', " ");
-        let sentence = match &incident.causes[..] {
-            [first, _, ..] if !incident.text.contains(&first.cause) => {
-                format!("{}; most often “{:.80}”", incident.text, first.cause)
-            }
-            _ => incident.text.clone(),
-        };
+        let mut sentence = without_errors(incident);
+        if incident.cause_count > 0 || sentence != incident.text {
+            sentence += "; details: corndogs overview --history";
+        }
         let lasted = durations::approximate((incident.until - incident.since).max(0));
         let title = match (notice.event, notice.still_dead) {
             (Event::Opened, _) => format!("Incident since {since:.16} UTC:"),
@@ -231,7 +230,6 @@ fn escape(text: &str, format: MessageFormat) -> String {
     safe
 }
 
-/// Full errors are omitted, because they often quote a task's arguments.
 fn to_json(notice: &Notice, dashboard: &str) -> Value {
     let incident = &notice.incident;
     let time = |ns: i64| (ns != 0).then(|| rfc3339(ns - ns % 1_000_000_000));
@@ -243,7 +241,7 @@ fn to_json(notice: &Notice, dashboard: &str) -> Value {
         },
         "id": incident.id,
         "kind": incident.kind,
-        "summary": incident.text,
+        "summary": without_errors(incident),
         "since": time(incident.since),
         "until": time(incident.until),
         "tasks": incident.tasks,
@@ -251,7 +249,9 @@ fn to_json(notice: &Notice, dashboard: &str) -> Value {
         "still_dead": notice.still_dead,
         "queues": incident.queues.iter().take(MAX_QUEUES).collect::<Vec<_>>(),
         "subject": incident.subject,
-        "causes": incident.causes.iter().map(|one| &one.cause).collect::<Vec<_>>(),
+        // Endpoints may still read this field.
+        "causes": [],
+        "cause_count": incident.cause_count,
         "url": link(notice, dashboard),
     })
 }

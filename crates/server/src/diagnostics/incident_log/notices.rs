@@ -8,6 +8,7 @@ use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::entry::{Entry, MINUTE_NS, Part};
+use super::error_text::replace_quote;
 use super::history::IncidentLog;
 use crate::proto::durable::NoticeState;
 use crate::proto::v1alpha1::Incident;
@@ -287,7 +288,8 @@ fn report(one: &mut Entry, (event, latest): (Event, Entry), now_ns: i64) -> Noti
     if let Some(part) =
         news(one, &latest.parts).filter(|part| is_one_of_several && !part.name.is_empty())
     {
-        incident.text += &format!("; latest: {} {}", part.tasks, part.name);
+        let name = replace_quote(&part.name, "one cause");
+        incident.text += &format!("; latest: {} {name}", part.tasks);
     }
     remember(one, &latest.parts);
     one.state.notified_ns = now_ns;

@@ -5,8 +5,8 @@ use super::notices::Event::{self, Opened, Resolved, Updated};
 use super::notices::Notice;
 use super::*;
 use crate::config::MessageFormat::{Discord, GoogleChat, Ntfy, Slack, Teams};
-use crate::proto::durable::{IncidentHeader, StoredIncident};
-use crate::proto::v1alpha1::Incident;
+use crate::proto::durable::{Episode, EpisodeCause, IncidentHeader, StoredIncident};
+use crate::proto::v1alpha1::{Cause, Incident};
 
 /// A leader that keeps nothing but the stored state between its rounds, which are a minute apart.
 #[derive(Default)]
@@ -15,6 +15,7 @@ struct Leader {
     stored: BTreeMap<String, StoredIncident>,
     minute: i64,
     is_delivering: bool,
+    notices: Vec<Notice>,
 }
 
 impl Leader {
@@ -42,7 +43,9 @@ impl Leader {
             log.has_all_failures = true;
             notices::mark_due(&mut log, now_ns);
             if !self.is_delivering {
-                messages.extend(notices::take(&mut log, now_ns).first().map(|one| one.event));
+                let notices = notices::take(&mut log, now_ns);
+                messages.extend(notices.first().map(|one| one.event));
+                self.notices.extend(notices);
             }
             if let Some(record) = log.changes() {
                 self.header = record.header.unwrap();
@@ -211,6 +214,92 @@ fn reported_incident_is_resolved_after_the_clock_is_set_back() {
     assert_eq!(leader.observe(3, &[entry("late", "mail", 1)]), [Opened]);
     leader.minute -= 600;
     assert_eq!(leader.observe(3, &[]), [Resolved]);
+}
+
+/// Sentences as the detectors compose them, and as earlier versions have stored them.
+const QUOTING: [(&str, &str, &str); 6] = [
+    (
+        "failing",
+        "1 task is failing in shx: “+ false --password hunter2”; on worker w",
+        "1 task is failing in shx: 1 cause; on worker w",
+    ),
+    (
+        "failing",
+        "2 tasks failed in shx: “bad “key” hunter2”; 2 died",
+        "2 tasks failed in shx: 1 cause; 2 died",
+    ),
+    (
+        "failing",
+        "2 tasks failed in shx: 2 causes; all with imported_error hunter2",
+        "2 tasks failed in shx: 2 causes; all with the same imported error",
+    ),
+    (
+        "dead",
+        "1 task is dead in shx: “hunter2”",
+        "1 task is dead in shx: 1 cause",
+    ),
+    (
+        "late",
+        "shx is late by 16 min: its workers decline 2 tasks: bad: hunter2",
+        "shx is late by 16 min: its workers decline 2 tasks",
+    ),
+    (
+        "paused",
+        "shx is paused (“hunter2”): 1 task is waiting",
+        "shx is paused: 1 task is waiting",
+    ),
+];
+
+fn quoting(kind: &str, text: &str) -> Entry {
+    let mut one = entry(kind, "shx", 1).with_key_suffix("hunter2");
+    let cause = Cause {
+        cause: "hunter2".into(),
+        last_error: "hunter2".into(),
+        ..Cause::default()
+    };
+    (one.text, one.causes, one.cause_count) = (text.into(), vec![cause; 2], 2);
+    one.parts[0].name = "dead with “hunter2” in shx".into();
+    one
+}
+
+#[test]
+fn no_message_about_a_stored_incident_quotes_an_error() {
+    for (kind, text, expected) in QUOTING {
+        let mut leader = Leader::default();
+        assert_eq!(leader.observe(3, &[quoting(kind, text)]), [Opened]);
+        assert_eq!(leader.observe(3, &[]), [Resolved]);
+        for format in [Slack, Teams, GoogleChat, Discord, Ntfy] {
+            let sender = message::Sender {
+                format,
+                ..Default::default()
+            };
+            let body = message::for_notices(&leader.notices, &sender);
+            let body = std::str::from_utf8(&body).unwrap();
+            assert!(!body.contains("hunter2"), "{body}");
+            assert!(body.contains(&format!("{expected}; details: ")), "{body}");
+        }
+    }
+}
+
+#[test]
+fn erasure_leaves_no_error_in_a_stored_incident_and_keeps_its_counts() {
+    let mut one = quoting(QUOTING[0].0, QUOTING[0].1);
+    let causes = [("other", 3), ("hunter2 a", 2), ("hunter2 b", 2)];
+    let causes = causes.map(|(cause, failures)| EpisodeCause {
+        cause: cause.into(),
+        failures,
+        ..EpisodeCause::default()
+    });
+    one.state.episodes.push(Episode {
+        causes: causes.into(),
+        ..Episode::default()
+    });
+    one.erase_errors(|cause| cause == "other");
+    one.parts.clear();
+    assert!(!format!("{one:?}").contains("hunter2"), "{one:?}");
+    let causes = one.state.episodes[0].causes.iter();
+    let causes: Vec<_> = causes.map(|it| (&*it.cause, it.failures)).collect();
+    assert_eq!(causes, [("erased by an operator", 4), ("other", 3)]);
 }
 
 #[test]

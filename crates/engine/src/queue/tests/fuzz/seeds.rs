@@ -222,6 +222,7 @@ fn settings_and_schedules() -> Vec<Kind> {
         Kind::DiscardValues(Default::default()),
         Kind::PurgeDead(Default::default()),
         Kind::FailOverdue(Default::default()),
+        Kind::EraseErrors(Default::default()),
         Kind::RecordIncidents(Default::default()),
         Kind::SetRemovals(SetRemovals {
             removed: [(3, true)].into(),

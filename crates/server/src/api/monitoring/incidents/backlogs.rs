@@ -13,7 +13,7 @@ use crate::api::monitoring::delay_message::{Delay, estimate_drain_time};
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::diagnostics::failure_counts::FailureEntry;
-use crate::diagnostics::incident_log::{Entry, Part};
+use crate::diagnostics::incident_log::{DECLINED, Entry, Part};
 use crate::diagnostics::worker_roster::Roster;
 use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::Incident;
@@ -193,7 +193,7 @@ pub fn declined_incidents<'a>(
         let incident = Incident {
             kind: "late".to_owned(),
             text: format!(
-                "{queue} is late by {}: its workers decline {}{}: {:.200}",
+                "{queue} is late by {}: {DECLINED}{}{}: {:.200}",
                 durations::approximate(waited_ns),
                 formatting::format_count(tasks.len() as u64, "task"),
                 stages.map(|it| format!(" {it}")).unwrap_or_default(),

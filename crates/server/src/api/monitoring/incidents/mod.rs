@@ -5,6 +5,7 @@ mod data_loss;
 mod dead_tasks;
 pub mod detection;
 mod episode_causes;
+pub mod erasure;
 mod expiries;
 mod failing_tasks;
 mod failure_message;

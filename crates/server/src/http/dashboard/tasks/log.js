@@ -101,14 +101,14 @@ function download(uuid, { attempt, segments = [] }) {
 
 /** @param {{ target: { uuid: string } | { queue: string }, disabled: boolean, done?: () => void }} props */
 export function DeleteLogs({ target, disabled, done }) {
-  const whose = "queue" in target ? `all attempts that ran in the queue ${target.queue}` : "all attempts of this task";
+  const whose = "queue" in target ? `all attempts that ran in the queue ${target.queue}, and the errors of its tasks` : "all attempts of this task, and its errors";
   const ask = async () => `Permanently delete the logs of ${whose}?`;
   const run = () => call("DeleteTaskLogs", target);
   return html`<${ActionButton} kind="danger" ...${{ ask, run, disabled, done }}>Delete logs</${ActionButton}>`;
 }
 
-/** @param {{ uuid: string, outcomes: Map<number, string>, mayRead: boolean, mayDelete: boolean }} props */
-export function TaskLog({ uuid, outcomes, mayRead, mayDelete }) {
+/** @param {{ uuid: string, outcomes: Map<number, string>, mayRead: boolean, mayDelete: boolean, onDeleted: () => void }} props */
+export function TaskLog({ uuid, outcomes, mayRead, mayDelete, onDeleted }) {
   const [chosen, setChosen] = useState(0);
   const [isExpanded, setExpanded] = useState(false);
   const { data, error, of, again } = useLog(uuid, chosen, mayRead);
@@ -117,7 +117,14 @@ export function TaskLog({ uuid, outcomes, mayRead, mayDelete }) {
   if (!log) return null;
   if (log.isDenied) return html`<p class="soft">To see this task's log, you need the role <code>read</code> for its queue.</p>`;
   const absence = `No log is stored. ${log.absence ? sentence(log.absence) : ""}`;
-  if (!log.attempt) return html`<p class="soft">${absence}</p>`;
+  const showDeletion = () => {
+    setChosen(0);
+    again();
+    onDeleted();
+  };
+  const deletion = html`<${DeleteLogs} target=${{ uuid }} disabled=${!mayDelete} done=${showDeletion} />`;
+  // A task without a log can still have errors to erase.
+  if (!log.attempt) return html`<p class="soft">${absence}</p>${mayDelete && deletion}`;
   const attempts = [...new Set([...(data?.attempts ?? []), log.attempt].map(Number))].sort((a, b) => b - a);
   const options = attempts.map(one => {
     const outcome = outcomes.has(one) ? `: ${outcomes.get(one)}` : "";
@@ -125,17 +132,13 @@ export function TaskLog({ uuid, outcomes, mayRead, mayDelete }) {
   });
   /** @param {{ target: HTMLSelectElement }} event */
   const choose = event => setChosen(Number(event.target.value));
-  const showDeletion = () => {
-    setChosen(0);
-    again();
-  };
   return html`<div class=${isExpanded ? "log expanded" : "log"}>
     <h3>Log</h3>
     <select aria-label="Log of attempt" value=${chosen || log.attempt} onChange=${choose}>${options}</select>
     <div class="row">
       <button type="button" onClick=${() => setExpanded(!isExpanded)}>${isExpanded ? "Collapse" : "Expand"}</button>
       <button type="button" disabled=${!log.segments} onClick=${() => download(uuid, log)}>Download</button>
-      <${DeleteLogs} target=${{ uuid }} disabled=${!mayDelete} done=${showDeletion} />
+      ${deletion}
     </div>
     <pre ref=${box} tabindex="0" role="region" aria-label="Log">
       ${log.segments?.map(renderSegment) ?? html`<span class="soft">${absence}</span>`}
