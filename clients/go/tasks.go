@@ -178,7 +178,7 @@ func (c *Client) cancel(ctx context.Context, uuid string, request any) error {
 }
 
 // Filter selects the tasks that match all of its fields. An empty string is no condition, and an empty filter
-// selects all tasks.
+// lists all tasks.
 type Filter struct {
 	Queue, Function, State, Run string
 	Labels                      map[string]string
@@ -187,6 +187,8 @@ type Filter struct {
 	Stage string
 	// Statuses selects the tasks that have one of them. If it is empty but not nil, bulk changes affect no task.
 	Statuses []string
+	// Everything permits a bulk change whose filter has no condition besides Queue.
+	Everything bool
 	// Order and NewestFirst apply only to lists.
 	Order       Order
 	NewestFirst bool
@@ -292,8 +294,7 @@ func (d *definition) Requeue(ctx context.Context, client *Client, filter Filter)
 }
 
 // Requeue retries the dead tasks that match the filter, and returns their number. They keep their saved steps. The
-// filter must not be empty; to requeue all dead tasks, set its State to [StateDead]. Its Statuses can select other
-// tasks, such as retrying ones.
+// filter needs a condition besides Queue, or Everything. Its Statuses can select other tasks, such as retrying ones.
 func (c *Client) Requeue(ctx context.Context, filter Filter) (int, error) {
 	return c.RequeueFromStep(ctx, filter, "")
 }
@@ -320,21 +321,26 @@ func (c *Client) RunNow(ctx context.Context, filter Filter) (int, error) {
 	return c.changeAll(ctx, "RequeueTasks", filter, wanted, fields{})
 }
 
-// CancelAll cancels the matching live tasks that are not running, and returns their number. The filter must not be
-// empty.
+// CancelAll cancels the matching live tasks that are not running, and returns their number. The filter needs a
+// condition besides Queue, or Everything.
 func (c *Client) CancelAll(ctx context.Context, filter Filter) (int, error) {
 	return c.changeAll(ctx, "CancelTasks", filter, filter.message(), fields{})
 }
 
 // changeAll needs no capability check: in JSON, an older node rejects the conditions that it doesn't know.
 func (c *Client) changeAll(ctx context.Context, method string, given Filter, wanted wire.Filter, request fields) (count int, err error) {
-	if cmp.Or(given.Queue, given.Function, given.State, given.Stage, given.Run, given.UUID, given.UniqueKey) == "" && len(given.Labels)+len(given.Statuses) == 0 {
-		return 0, errorf(ErrInvalid, "the filter is empty; to select tasks in all queues, set its State or Statuses")
-	}
 	if given.Statuses != nil && len(given.Statuses) == 0 {
 		return 0, nil
 	}
+	// The server would mistake a default status for the caller's condition.
+	hasCondition := cmp.Or(given.Function, given.State, given.Stage, given.Run, given.UUID, given.UniqueKey) != "" || len(given.Labels)+len(given.Statuses) > 0
+	if !hasCondition && !given.Everything {
+		return 0, errorf(ErrInvalid, "the filter is empty or has only a queue; add a condition, or set Everything")
+	}
 	target := fields{"filter": wanted, "maxTasks": maxBatch}
+	if given.Everything {
+		target["everything"] = true
+	}
 	request["target"] = target
 	for {
 		var page struct {

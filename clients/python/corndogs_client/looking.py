@@ -242,10 +242,10 @@ class Schedule:
 class TaskFilter:
     """Selects the tasks that match all given fields. An empty filter matches every live task."""
 
-    queue: str = ""
-    state: str = ""
+    queue: str | None = None
+    state: str | None = None
     """`dead` selects the dead-letter queue: tasks that have exhausted their attempts."""
-    worker: str = ""
+    worker: str | None = None
     """The worker of the last claim."""
     metadata: Mapping[str, str] = field(default_factory=dict)
     submitted_from: datetime | None = None
@@ -258,14 +258,14 @@ class TaskFilter:
     archived: bool = False
     """Selects archived (finished) tasks instead of live ones."""
     last_error: str | None = None
-    run: str = ""
+    run: str | None = None
     uuids: Sequence[str | UUID] | None = None
     """Selects tasks with one of these uuids; an empty list matches no task."""
     status: str | Sequence[str] | None = None
     """Selects tasks with one of these values of `Task.status`; an empty list matches no task."""
     unique_key: str | None = None
     """A list by unique key includes finished tasks. An empty key matches no task."""
-    stage: str = ""
+    stage: str | None = None
     """Selects tasks with this `Task.stage`, whether they wait, run or have died there."""
 
 

@@ -12,7 +12,7 @@ use crate::reason::explain;
 use crate::retry::NodeClient;
 use crate::{Client, Error, Task, proto};
 
-/// The maximum size of a page, and of a filter's list of uuids.
+/// The maximum size of a page, and of one call of a bulk change.
 const PAGE_TASKS: i32 = 1000;
 
 /// Selects the tasks that meet all of its conditions. The default selects all live tasks.
@@ -22,6 +22,7 @@ pub struct TaskFilter {
     message: proto::TaskFilter,
     /// The server would treat an empty condition as no restriction.
     matches_nothing: bool,
+    is_everything: bool,
 }
 
 impl TaskFilter {
@@ -30,6 +31,12 @@ impl TaskFilter {
         let mut filter = Self::default();
         filter.message.queue = filter.condition(queue);
         filter
+    }
+
+    /// Permits a bulk change although the filter has no condition besides its queue.
+    pub fn everything(mut self) -> Self {
+        self.is_everything = true;
+        self
     }
 
     /// Adds a [status](Task::status). A task must have one of those added.
@@ -75,8 +82,13 @@ impl TaskFilter {
     }
 
     fn or_status(self, status: &str) -> Self {
-        // An empty filter stays empty, so that it is rejected.
-        match self.message.statuses.is_empty() && self != Self::default() {
+        // A filter without a condition gets no status, so that the server rejects it.
+        let only_queue = proto::TaskFilter {
+            queue: self.message.queue.clone(),
+            ..Default::default()
+        };
+        let is_accepted = self.is_everything || self.message != only_queue;
+        match self.message.statuses.is_empty() && is_accepted {
             true => self.status(status),
             false => self,
         }
@@ -192,7 +204,8 @@ impl Client {
     /// Cancels the matching live tasks that are not running, and returns their number.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the filter has no condition; the errors of [`TaskList::next_page`].
+    /// [`Error::Invalid`] if the filter has neither a condition besides its queue nor [`TaskFilter::everything`], or if
+    /// the server is too old; the errors of any [`Client`] call.
     pub async fn cancel_all(&self, filter: TaskFilter) -> Result<i64, Error> {
         self.change_all(filter, Change::Cancel).await
     }
@@ -214,45 +227,65 @@ impl Client {
         self.requeue(filter.or_status("scheduled")).await
     }
 
-    /// A call may fail over to an older node, which ignores some conditions. The listed uuids bound what it changes.
-    async fn change_all(&self, mut filter: TaskFilter, change: Change) -> Result<i64, Error> {
-        if filter == TaskFilter::default() {
-            return Err(Error::Invalid("the filter is empty".into()));
+    /// An older node would accept a filter without a condition, and ignore the conditions that it doesn't know.
+    async fn require_strict_bulk(&self, queue: &str) -> Result<(), Error> {
+        let request = ListTasksRequest {
+            filter: Some(TaskFilter::of(queue).uuid(Uuid::nil()).message),
+            ..Default::default()
+        };
+        let page = self.read(request, NodeClient::list_tasks).await?;
+        match page.capabilities.iter().any(|name| name == "strict_bulk") {
+            true => Ok(()),
+            false => Err(too_old("bulk changes")),
         }
-        filter.message.is_archived = Some(false);
-        // Listing the newest task first excludes those that are submitted in the meantime.
-        let mut list = self.list(filter.clone()).newest_first();
-        list.request.with_payload = false;
-        let (mut uuids, mut changed) = (Vec::new(), 0);
-        while let Some(page) = list.next_page().await? {
-            uuids.extend(page.iter().map(|task| task.uuid));
+    }
+
+    async fn change_all(&self, filter: TaskFilter, change: Change) -> Result<i64, Error> {
+        if filter.matches_nothing {
+            return Ok(0);
         }
-        for page in uuids.rchunks(PAGE_TASKS as usize) {
-            filter.message.uuids = page.iter().rev().map(Uuid::to_string).collect();
+        self.require_strict_bulk(&filter.message.queue).await?;
+        let (mut page_token, mut total) = (String::new(), 0);
+        loop {
             let target = Some(BulkTarget {
                 filter: Some(filter.message.clone()),
+                everything: filter.is_everything,
+                max_tasks: Some(PAGE_TASKS.into()),
+                page_token,
                 ..Default::default()
             });
-            changed += match change {
-                Change::Cancel => {
-                    let request = CancelTasksRequest {
-                        target,
-                        ..Default::default()
-                    };
-                    let response = self.write(request, NodeClient::cancel_tasks).await;
-                    response.map_err(explain)?.changed
-                }
-                Change::Requeue => {
-                    let request = RequeueTasksRequest {
-                        target,
-                        ..Default::default()
-                    };
-                    let response = self.write(request, NodeClient::requeue_tasks).await;
-                    response.map_err(explain)?.changed
-                }
-            };
+            let (changed, next) = self.change_page(target, change).await.map_err(explain)?;
+            (total, page_token) = (total + changed, next);
+            if page_token.is_empty() {
+                return Ok(total);
+            }
         }
-        Ok(changed)
+    }
+
+    /// Returns the number of changed tasks, and the next page's token.
+    async fn change_page(
+        &self,
+        target: Option<BulkTarget>,
+        change: Change,
+    ) -> Result<(i64, String), Error> {
+        Ok(match change {
+            Change::Cancel => {
+                let request = CancelTasksRequest {
+                    target,
+                    ..Default::default()
+                };
+                let page = self.write(request, NodeClient::cancel_tasks).await?;
+                (page.changed, page.next_page_token)
+            }
+            Change::Requeue => {
+                let request = RequeueTasksRequest {
+                    target,
+                    ..Default::default()
+                };
+                let page = self.write(request, NodeClient::requeue_tasks).await?;
+                (page.changed, page.next_page_token)
+            }
+        })
     }
 
     /// Submits a copy of a finished task. Without a `payload`, the task's own must have been

@@ -83,11 +83,19 @@ export async function changeAll(
   wanted: TaskFilter,
   { signal, includeRunning, ...changes }: CallOptions & { includeRunning?: boolean; force?: boolean; fromStep?: string },
 ): Promise<number> {
+  // `bulkFilterOf` has rejected unset conditions, so a queue alone is deliberate.
+  const everything = Object.keys(wanted).join() === "queue" || undefined;
   let count = 0;
   for (const filter of filtersOf(wanted)) {
     let page: { changed?: wire.Int64; nextPageToken?: string } = {};
     do {
-      const target = { filter, includeInFlight: includeRunning, maxTasks: wire.MAX_BATCH, pageToken: page.nextPageToken };
+      const target = {
+        filter,
+        everything,
+        includeInFlight: includeRunning,
+        maxTasks: wire.MAX_BATCH,
+        pageToken: page.nextPageToken,
+      };
       page = await callVersion6(caller, method, { target, ...changes }, { signal });
       count += Number(page.changed ?? 0);
     } while (page.nextPageToken);

@@ -116,7 +116,7 @@ describe("the way to a server", { concurrency: true }, () => {
       const results = tasks.map((task) => client.result(task).catch((error) => error.state));
       await client.cancel(tasks.at(-1) ?? "");
       assert.equal(await results.at(-1), "canceled");
-      await client.call("CancelTasks", { target: { filter: { queue: "mail" } } });
+      await client.call("CancelTasks", { target: { filter: { queue: "mail" }, everything: true } });
       assert.deepEqual(new Set(await Promise.all(results)), new Set(["canceled"]));
       assert.ok(most < 150, `${most} connections`);
     });

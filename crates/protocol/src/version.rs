@@ -171,6 +171,7 @@ gates! {
     11 KEPT_FIELDS "An update with an attempt keeps the state and the priority that it omits."
     11 WALL_DEADLINES "A start deadline also passes by the wall time, so downtime doesn't extend it."
     11 SHARED_MISSING_KEYS "Tasks that lack a key of one of their queue's own limits share one amount."
+    11 STRICT_BULK "Every node rejects a bulk operation that has no condition, or an unknown field."
     11 ERROR_DELETION "Deleting a task's logs also erases its errors."
 }
 

@@ -55,6 +55,7 @@ async fn an_act_on_many_survives_its_leader() {
 
     let request = UpdateTasksRequest {
         target: Some(BulkTarget {
+            everything: true,
             filter: Some(filter("q")),
             ..Default::default()
         }),

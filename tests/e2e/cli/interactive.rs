@@ -138,7 +138,7 @@ async fn a_partial_cancellation_names_the_flag_for_running_tasks() {
         api.submit(submit("q")).await.unwrap();
     }
     api.claim(claim("ada")).await.unwrap().unwrap();
-    let canceled = done(&server, "cancel-tasks -q q --yes").await;
+    let canceled = done(&server, "cancel-tasks -q q --everything --yes").await;
     says(&canceled, &["1 canceled", "--include-in-flight"]);
 }
 
@@ -147,10 +147,10 @@ async fn an_act_that_does_nothing_says_where_the_task_is() {
     let server = Server::start().await;
     let mut api = server.api().await;
     let task = api.submit(submit("q")).await.unwrap();
-    let waiting = done(&server, "requeue-tasks -q q").await;
+    let waiting = done(&server, "requeue-tasks -q q --everything").await;
     says(&waiting, &["1 already waiting", "--new-state"]);
     api.claim(claim("ada")).await.unwrap().unwrap();
-    let held = done(&server, "requeue-tasks -q q").await;
+    let held = done(&server, "requeue-tasks -q q --everything").await;
     says(&held, &["1 running", "--include-in-flight"]);
     let complete = |state: &str| {
         format!(
@@ -169,7 +169,10 @@ async fn an_act_that_does_nothing_says_where_the_task_is() {
     let ended = read(&server, &complete("other"), "").await;
     assert_eq!(ended.code, Some(1));
     says(&ended, &["archived, completed"]);
-    says(&done(&server, "requeue-tasks -q q").await, &["archived"]);
+    says(
+        &done(&server, "requeue-tasks -q q --everything").await,
+        &["archived"],
+    );
 }
 
 #[tokio::test]
@@ -196,6 +199,10 @@ async fn an_empty_variable_selects_nothing() {
     let mut api = server.api().await;
     let task = api.submit(submit("q")).await.unwrap();
     for line in [
+        "cancel-tasks -q q",
+        "cancel-tasks -q q --in-flight=false --dry-run",
+        "cancel-tasks -q q --everything --max-tasks 0",
+        "task cancel --all",
         "cancel-tasks --queue= --current-state submitted",
         "cancel-tasks -q q --current-state=",
         "cancel-tasks -q q --submitted-before 0",

@@ -113,6 +113,7 @@ impl Prepared {
             ..Default::default()
         };
         let target = Some(BulkTarget {
+            everything: true,
             filter: Some(filter),
             ..Default::default()
         });

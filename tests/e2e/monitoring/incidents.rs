@@ -66,7 +66,7 @@ async fn act(api: &mut Api, chance: &mut Random) {
                     current_state: "dead".into(),
                     ..TaskFilter::default()
                 }),
-                max_tasks: 2,
+                max_tasks: Some(2),
                 ..BulkTarget::default()
             };
             let target = Some(target);
@@ -252,7 +252,7 @@ async fn an_act_of_several_calls_has_one_receipt() {
                 current_state: "dead".into(),
                 ..TaskFilter::default()
             }),
-            max_tasks: 1,
+            max_tasks: Some(1),
             act: Some(Act {
                 continues: Default::default(),
                 id: "a".into(),

@@ -9,6 +9,7 @@ use crate::common::{Api, Server, error_mentions, with_idempotency_key};
 
 fn target(queue: &str) -> Option<BulkTarget> {
     Some(BulkTarget {
+        everything: true,
         filter: Some(TaskFilter {
             queue: queue.into(),
             ..Default::default()
@@ -71,7 +72,7 @@ async fn an_act_on_many_goes_on_where_it_reached_its_limit() {
     fill(&mut api, "q", 3).await;
     let update = |page_token: &str| UpdateTasksRequest {
         target: Some(BulkTarget {
-            max_tasks: 1100,
+            max_tasks: Some(1100),
             page_token: page_token.into(),
             ..target("q").unwrap()
         }),
@@ -181,7 +182,7 @@ async fn bad_acts_on_many_are_refused() {
         ..Default::default()
     });
     let negative = Some(BulkTarget {
-        max_tasks: -1,
+        max_tasks: Some(-1),
         ..target("q").unwrap()
     });
     for (field, target) in [

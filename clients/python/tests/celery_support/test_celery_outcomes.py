@@ -61,7 +61,7 @@ def test_successor_waits_for_capacity_in_another_queue(shop, tmp_path):
     until(lambda: "stop-1" in lines(tmp_path / "log"))
     assert shop.send("echo", 1).get(PATIENCE) == 1
     assert (result.parent.state, shop.tasks(result)) == ("PENDING", [])
-    shop.client.tasks.cancel(TaskFilter(queue=full))
+    shop.client.tasks.cancel(TaskFilter(queue=full), everything=True)
     assert result.parent.get(PATIENCE) == "1"
 
 

@@ -16,6 +16,7 @@ pub struct Lookup {
     unique_key: Option<String>,
     order: String,
     newest_first: bool,
+    everything: bool,
     arguments: Option<Value>,
     value: i64,
 }
@@ -25,6 +26,10 @@ impl Lookup {
         let filter = match self.queue.as_str() {
             "" => TaskFilter::default(),
             queue => TaskFilter::of(queue),
+        };
+        let filter = match self.everything {
+            true => filter.everything(),
+            false => filter,
         };
         let filter = self.statuses.iter().fold(filter, TaskFilter::status);
         let filter = self.state.iter().fold(filter, TaskFilter::state);

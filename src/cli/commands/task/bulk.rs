@@ -6,6 +6,7 @@ use clap::Args;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_control;
 use corndogs_console::notice::print_note;
+use corndogs_server::api::wire::bulk_requests::has_condition;
 
 use super::bulk_operation::{BulkOptions, BulkReport, BulkSelection};
 use super::celery;
@@ -37,7 +38,7 @@ const REQUEUE: OperationKind = OperationKind {
 pub struct SelectionFlags {
     #[command(flatten)]
     filter: FilterFlags,
-    /// Select all live tasks. Required if no other filter is given.
+    /// Select all live tasks, or all of --queue. Required if no other filter is given; with --queue, --all also suffices.
     #[arg(long)]
     everything: bool,
     /// Allows the verb to be written without -many, and --state to name a status. A requeue then selects dead and
@@ -56,9 +57,11 @@ impl SelectionFlags {
         let may_translate = self.all && self.filter.allows_state_synonym();
         let extra = self.filter.to_extra_filter();
         let filter = self.filter.into_filter()?;
-        if filter == TaskFilter::default() && extra.is_empty() && !self.everything {
-            let reason = "no tasks selected\nhint: select tasks with --queue, --status or another filter, or all \
-             tasks with --everything";
+        // The server's check would come too late for a dry run, and would count the cutoff of a failover as a condition.
+        let is_whole = self.everything || self.all && !filter.queue.is_empty();
+        if !has_condition(&filter) && extra.is_empty() && !is_whole {
+            let reason = "no tasks selected\nhint: select tasks with --uuid, --status or another filter, or all \
+             tasks of --queue or of all queues with --everything";
             return Err(CommandError::Usage(reason.to_owned()));
         }
         let mut tasks = BulkSelection {

@@ -7,6 +7,7 @@ use corndogs_console::CommandError;
 use corndogs_console::escape::escape_control;
 use corndogs_console::notice::print_note;
 use corndogs_console::stop_signal::StopListener;
+use corndogs_server::api::wire::bulk_requests::has_condition;
 use serde::Serialize;
 
 use super::bulk_failover;
@@ -194,7 +195,7 @@ impl BulkSelection {
         deed: OperationKind,
         call: impl AsyncFn(Option<BulkTarget>) -> Result<BulkReport, CommandError>,
     ) -> Result<CommandOutput, CommandError> {
-        let is_paged = self.reach.max_tasks != 0 || !self.reach.page_token.is_empty();
+        let is_paged = self.reach.max_tasks.is_some() || !self.reach.page_token.is_empty();
         let may_list = !is_paged && client.idempotency_key().is_none();
         if !self.extra.is_empty() && !may_list {
             return Err(CommandError::Usage(
@@ -239,7 +240,7 @@ impl BulkSelection {
         };
         let cutoff = match deed.call {
             // A cutoff would spare the tasks that have merely been retried meanwhile.
-            "CancelTasks" if self.reach.max_tasks == 0 => None,
+            "CancelTasks" if self.reach.max_tasks.is_none() => None,
             _ => {
                 let may_narrow = may_list && !self.reach.include_in_flight;
                 bulk_failover::prepare(client, &self.filter.queue, may_narrow).await
@@ -305,6 +306,7 @@ impl BulkSelection {
             max_tasks: self.reach.max_tasks,
             page_token: self.reach.page_token.clone(),
             act: Some(progress.act.clone()),
+            everything: !has_condition(&self.filter),
         }
     }
 
@@ -317,22 +319,17 @@ impl BulkSelection {
         call: impl AsyncFn(Option<BulkTarget>) -> Result<BulkReport, CommandError>,
     ) -> Result<bool, CommandError> {
         let mut target = self.to_target(progress);
-        let most = self.reach.max_tasks;
+        let most = self.reach.max_tasks.unwrap_or(i64::MAX);
         loop {
             if client.idempotency_key().is_none() {
-                target.max_tasks = match most {
-                    0 => MAX_TASKS_PER_STEP,
-                    most => (most - progress.sum.changed).min(MAX_TASKS_PER_STEP),
-                };
-                target.act =
-                    Some(progress.to_operation(
-                        most == 0 || most - progress.sum.changed > MAX_TASKS_PER_STEP,
-                    ));
+                let left = most - progress.sum.changed;
+                target.max_tasks = Some(left.min(MAX_TASKS_PER_STEP));
+                target.act = Some(progress.to_operation(left > MAX_TASKS_PER_STEP));
             }
             progress.run_step(call(Some(target.clone()))).await?;
             let is_over =
                 client.idempotency_key().is_some() || progress.sum.next_page_token.is_empty();
-            if is_over || (most > 0 && progress.sum.changed >= most) {
+            if is_over || progress.sum.changed >= most {
                 return Ok(true);
             }
             if progress.stop.is_told {
@@ -437,10 +434,7 @@ impl BulkSelection {
                         .is_none_or(|task| task.current_state != DEAD)
             }
         };
-        let most = match self.reach.max_tasks {
-            0 => i64::MAX,
-            most => most,
-        };
+        let most = self.reach.max_tasks.unwrap_or(i64::MAX);
         let (mut done, mut printed) = (BulkReport::default(), BTreeSet::new());
         let mut request = self.list_request();
         loop {
@@ -551,15 +545,20 @@ fn render_report(
     })
 }
 
+fn parse_max_tasks(text: &str) -> Result<i64, &'static str> {
+    let most = text.parse().ok().filter(|most| *most > 0);
+    most.ok_or("must be at least 1; omit the option to change all matching tasks")
+}
+
 /// The options of a bulk operation.
 #[derive(Debug, Default, Args)]
 pub struct BulkOptions {
     /// Also change in-flight tasks, which workers have claimed.
     #[arg(long)]
     pub include_in_flight: bool,
-    /// Maximum number of tasks to change; 0 means no limit.
-    #[arg(long, value_name = "N", default_value_t, allow_negative_numbers = true)]
-    pub max_tasks: i64,
+    /// Maximum number of tasks to change [default: no limit].
+    #[arg(long, value_name = "N", value_parser = parse_max_tasks, allow_negative_numbers = true)]
+    pub max_tasks: Option<i64>,
     /// Continue from the next_page_token of a call that reached --max-tasks.
     #[arg(long, value_name = "TOKEN", default_value_t, hide_default_value = true)]
     pub page_token: String,

@@ -206,9 +206,9 @@ pub async fn requeue_delayed(
     let filter = target.filter.take().unwrap_or_default();
     let request = ListTasksRequest {
         filter: Some(filter.clone()),
-        page_size: match std::mem::take(&mut target.max_tasks) {
-            0 => 1000,
-            most => i32::try_from(most).unwrap_or(i32::MAX),
+        page_size: match target.max_tasks.take() {
+            None => 1000,
+            Some(most) => i32::try_from(most).unwrap_or(i32::MAX),
         },
         page_token: std::mem::take(&mut target.page_token),
         ..ListTasksRequest::default()

@@ -103,22 +103,19 @@ pub fn list(request: ListTasksRequest) -> ListTasksResponse {
 /// The response to a bulk operation: there are seven tasks, or in one queue always more. A page token there is the act that it belongs to.
 pub fn bulk(target: Option<BulkTarget>) -> (i64, i64, String) {
     let target = target.unwrap_or_default();
+    let max_tasks = target.max_tasks.unwrap_or(0);
     let filter = target.filter.unwrap_or_default();
     let act = target.act.unwrap_or_default();
     if filter.queue == ENDLESS {
         let is_same = target.page_token.is_empty() || target.page_token == act.id;
-        return (
-            target.max_tasks,
-            target.max_tasks * i64::from(is_same),
-            act.id,
-        );
+        return (max_tasks, max_tasks * i64::from(is_same), act.id);
     }
     let matched = i64::from(filter.queue != NONE) * 7;
-    let changed = match target.max_tasks {
+    let changed = match max_tasks {
         0 => matched,
         most => matched.min(most),
     };
-    let has_more = changed > 0 && changed == target.max_tasks;
+    let has_more = changed > 0 && changed == max_tasks;
     let token = if has_more {
         filter.current_state
     } else {

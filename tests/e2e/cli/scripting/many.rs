@@ -59,7 +59,7 @@ fn acts_on_many_tell_what_they_did() {
         assert_eq!(act.as_str().unwrap().len(), 36, "{command}");
         let figures = json!({"matched": 7, "changed": 3, "next_page_token": "s"});
         assert_eq!(report, figures, "{command}");
-        assert_eq!(run(&format!("{command} -q none")).code, 0);
+        assert_eq!(run(&format!("{command} -q none --everything")).code, 0);
         let ran = run(command);
         assert_eq!(ran.code, 2, "{command}");
         assert!(ran.stderr.contains("--everything"), "{}", ran.stderr);
@@ -103,7 +103,14 @@ fn options_that_a_released_server_ignores_are_rejected() {
 
 #[test]
 fn an_act_stops_between_two_steps() {
-    let mut requeue = command(&["requeue-tasks", "-q", fake::ENDLESS, "--format", "json"]);
+    let mut requeue = command(&[
+        "requeue-tasks",
+        "--everything",
+        "-q",
+        fake::ENDLESS,
+        "--format",
+        "json",
+    ]);
     let child = requeue
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -159,8 +166,14 @@ fn flags_that_an_older_server_ignores_are_rejected_by_name() {
     for (line, flag) in [
         ("task cancel-many -q a --arg order=7", "--arg"),
         ("dead purge -q a --arg order=7", "--arg"),
-        ("task update-many -q a --move-to b", "--move-to"),
-        ("task update-many -q a --reschedule 1h", "--reschedule"),
+        (
+            "task update-many -q a --everything --move-to b",
+            "--move-to",
+        ),
+        (
+            "task update-many -q a --everything --reschedule 1h",
+            "--reschedule",
+        ),
         ("queue pause a --function f", "--function"),
     ] {
         let Ran { code, stderr, .. } = run(line);

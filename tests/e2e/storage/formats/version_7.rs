@@ -157,7 +157,7 @@ impl<'a> Fixture<'a> {
     }
 
     fn target(&self, queue: &str) -> Value {
-        json!({"filter": {"queue": self.base.queue(queue)}})
+        json!({"filter": {"queue": self.base.queue(queue)}, "everything": true})
     }
 
     /// A task is requeued, then moved and rescheduled. Another is skipped, because its unique key is held there.

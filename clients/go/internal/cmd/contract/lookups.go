@@ -13,7 +13,7 @@ var lookups = []string{"get", "list", "cancel_all", "requeue", "run_now", "rerun
 func lookUp(ctx context.Context, client *corndogs.Client, asked request) (any, error) {
 	filter := corndogs.Filter{
 		Queue: asked.Queue, Statuses: asked.Statuses, State: asked.State, Stage: asked.Stage, UniqueKey: asked.UniqueKey,
-		Order: asked.Order, NewestFirst: asked.NewestFirst,
+		Order: asked.Order, NewestFirst: asked.NewestFirst, Everything: asked.Everything,
 	}
 	switch asked.Do {
 	case "get":

@@ -9,6 +9,7 @@ use tonic::Status;
 
 use super::format::MessageFormat;
 use super::generated_json;
+use crate::api::wire::bulk_requests;
 use crate::api::wire::json::{deserialize_message, is_valid_apart_from_unknown_fields};
 use crate::api::wire::reason::Reason;
 use crate::api::wire::request_limits::RequestLimits;
@@ -82,9 +83,6 @@ pub(super) fn method_path(method: &MethodDescriptor) -> String {
     format!("/{}/{}", service.full_name(), method.name())
 }
 
-/// Calls that change every task if their request has no fields. They require an explicit `{}` instead of an empty body.
-const BULK_METHODS: [&str; 3] = ["CancelTasks", "RequeueTasks", "UpdateTasks"];
-
 /// Parses a JSON request. An empty body is a request without fields.
 fn from_json(
     limits: &RequestLimits,
@@ -94,10 +92,6 @@ fn from_json(
     let invalid = |error: serde_json::Error| Status::invalid_argument(format!("JSON: {error}"));
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
     let text = match body.trim_ascii().is_empty() {
-        true if BULK_METHODS.contains(&method.name()) => {
-            let why = "the request body is empty; to change all tasks, send {}";
-            return Err(Status::invalid_argument(why));
-        }
         true => b"{}",
         false => body,
     };
@@ -114,6 +108,7 @@ fn from_json(
         }
     })?;
     json.end().map_err(invalid)?;
+    bulk_requests::check_json(method.name(), text)?;
     Ok(message.encode_to_vec().into())
 }
 

@@ -141,6 +141,7 @@ fn batch_seed() -> Vec<u8> {
     call(9, &CompleteTasksRequest { tasks });
     let target = Some(BulkTarget {
         include_in_flight: true,
+        everything: true,
         ..BulkTarget::default()
     });
     let update = UpdateTasksRequest {

@@ -12,6 +12,7 @@ use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::validate::{self, CheckResult, invalid};
 use crate::api::request::backend::Backend;
 use crate::api::request::command_context::CommandContext;
+use crate::api::wire::bulk_requests;
 use crate::api::wire::status::{to_status, unexpected_outcome};
 use crate::proto::durable::{self, Number, SkipReason, bulk::Act};
 use crate::proto::v1alpha1 as api;
@@ -179,7 +180,18 @@ pub(crate) fn build_command(
     if scope != Scope::Live {
         return invalid("target.filter", "only live tasks can be changed");
     }
-    validate::not_negative("target.max_tasks", target.max_tasks)?;
+    if !target.everything && !bulk_requests::has_condition(&given) {
+        return invalid(
+            "target.filter",
+            "is empty or has only a queue; add a condition, or set target.everything to change all those tasks",
+        );
+    }
+    if target.max_tasks.is_some_and(|most| most < 1) {
+        return invalid(
+            "target.max_tasks",
+            "must be at least 1; omit it to change all matching tasks",
+        );
+    }
     if let Some(act) = &target.act {
         validate::name("target.act.id", &act.id)?;
         validate::message("target.act.about", &act.about)?;
@@ -199,7 +211,7 @@ pub(crate) fn build_command(
             uuid: Bytes::copy_from_slice(after.uuid.as_bytes()),
             before_seq: after.before_seq,
         }),
-        max_tasks: target.max_tasks.unsigned_abs(),
+        max_tasks: target.max_tasks.unwrap_or(0).unsigned_abs(),
         ..durable::Bulk::default()
     })
 }

@@ -76,6 +76,7 @@ pub fn of_filters(node: &Node) -> Vec<String> {
         ("task_statuses", node.has(version::TASK_STATUSES)),
         ("argument_search", true),
         ("stages", node.has(version::STAGES)),
+        ("strict_bulk", node.has(version::STRICT_BULK)),
     ];
     let applied = conditions.into_iter().filter(|(_, is_applied)| *is_applied);
     applied.map(|(name, _)| name.to_owned()).collect()

@@ -1,5 +1,6 @@
 //! Encodings, deadlines and status codes of the public protocol.
 
+pub mod bulk_requests;
 pub(super) mod deadline;
 pub mod entry_counts;
 pub(crate) mod gzip;

@@ -88,7 +88,7 @@ impl Fixture<'_> {
         self.wait_for_incident("evicted", "evicted").await;
         self.wait_for_incident("paused_function", "functions").await;
         let api = &mut self.base.api;
-        call!(api.client, cancel_tasks, {"target": {"filter": {"queue": NOTIFICATIONS}}});
+        call!(api.client, cancel_tasks, {"target": {"filter": {"queue": NOTIFICATIONS}, "everything": true}});
         wait_until("a notification", async || pending_notification(api).await).await;
     }
 

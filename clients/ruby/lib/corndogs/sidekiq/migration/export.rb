@@ -56,7 +56,6 @@ module Corndogs
 
       def move(queue, status, tasks)
         entries = tasks.filter_map { |task| entry(task, status) }
-        # Without uuids, the filter would match the whole queue.
         return 0 if entries.empty?
 
         filter = { queue:, uuids: entries.map(&:uuid) }

@@ -35,7 +35,9 @@ export async function runBulkOperation({ method, how, statuses, about, tasks, in
       let pageToken = "";
       do {
         if (act.isStopped) return;
-        const target = { filter, pageToken, includeInFlight, maxTasks: filter.uuids ? undefined : BATCH_SIZE, act: { id: act.id, about, continues: !isLast || !filter.uuids } };
+        // The server rejects empty fields, and the user has confirmed the number of tasks that the filter selects.
+        const conditions = Object.fromEntries(Object.entries(filter).filter(([, value]) => value !== ""));
+        const target = { filter: conditions, everything: !filter.uuids, pageToken, includeInFlight, maxTasks: filter.uuids ? undefined : BATCH_SIZE, act: { id: act.id, about, continues: !isLast || !filter.uuids } };
         const answer = await call(method, { target, ...how });
         act.changed += Number(answer.changed ?? 0);
         act.droppedNotices += Number(answer.droppedNotices ?? 0);
