@@ -22,22 +22,14 @@ LOOKUPS = 1000
 def fill(call: Callable[..., Any], numbers: range) -> None:
     """Canceling in bulk is the cheapest way to finish tasks. Keys are hashed, so their order is irrelevant."""
     for first in range(0, len(numbers), BATCH):
-        call(
-            "SubmitTasks",
-            tasks=[
-                {"uniqueKey": f"order-{number}"}
-                for number in numbers[first : first + BATCH]
-            ],
-        )
+        call("SubmitTasks", tasks=[{"uniqueKey": f"order-{number}"} for number in numbers[first : first + BATCH]])
         call("CancelTasks", target={"filter": {"queue": "default"}, "everything": True})
 
 
 def measure(call: Callable[..., Any], tasks: int) -> None:
     lookups: dict[str, Callable[[str], bool]] = {
         "get": lambda key: call("GetTask", uniqueKey=key)["task"]["uniqueKey"] == key,
-        "list": lambda key: (
-            len(call("ListTasks", filter={"uniqueKey": key})["tasks"]) == 1
-        ),
+        "list": lambda key: len(call("ListTasks", filter={"uniqueKey": key})["tasks"]) == 1,
         "miss": lambda key: "task" not in call("GetTask", uniqueKey=f"no-{key}"),
     }
     for name, lookup in lookups.items():
@@ -49,10 +41,7 @@ def measure(call: Callable[..., Any], tasks: int) -> None:
             times_ms.append(1000 * (time.perf_counter() - began))
             assert is_correct, (name, key)
         percentiles = statistics.quantiles(times_ms, n=100)
-        print(
-            f"  {name:<4}  p50 {percentiles[49]:.2f} ms  p99 {percentiles[98]:.2f} ms",
-            flush=True,
-        )
+        print(f"  {name:<4}  p50 {percentiles[49]:.2f} ms  p99 {percentiles[98]:.2f} ms", flush=True)
 
 
 def main(binary: str, *sizes: str) -> None:
@@ -69,13 +58,8 @@ def main(binary: str, *sizes: str) -> None:
                 fill(Caller(server), range(filled, tasks))
                 fill_s, filled = time.monotonic() - began, tasks
                 assert metric(server.http_port, "corndogs_archive_tasks") == tasks
-                memory = (
-                    metric(server.http_port, "process_resident_memory_bytes") / 2**20
-                )
-                print(
-                    f"{tasks:,} finished tasks, filled in {fill_s:.0f} s; memory {memory:.0f} MiB",
-                    flush=True,
-                )
+                memory = metric(server.http_port, "process_resident_memory_bytes") / 2**20
+                print(f"{tasks:,} finished tasks, filled in {fill_s:.0f} s; memory {memory:.0f} MiB", flush=True)
                 measure(Caller(server), tasks)
         finally:
             server.stop()

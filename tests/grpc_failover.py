@@ -100,12 +100,7 @@ LARGE_REQUESTS = {
 def wait_for_progress(shop: Session) -> None:
     """Waits until new orders are submitted and receipts are sent, so that each fault occurs under load."""
     before = {prefix: len(shop.printed(prefix)) for prefix in ("submitted", "notified")}
-    until(
-        lambda: all(
-            len(shop.printed(prefix)) > count + 1 for prefix, count in before.items()
-        ),
-        "further orders",
-    )
+    until(lambda: all(len(shop.printed(prefix)) > count + 1 for prefix, count in before.items()), "further orders")
 
 
 def restart(cluster: Cluster, node: int, shop: Session) -> None:
@@ -115,15 +110,11 @@ def restart(cluster: Cluster, node: int, shop: Session) -> None:
 
 
 @contextlib.contextmanager
-def count_failed_calls(
-    shop: Session, counts: Counter[str], name: str
-) -> Iterator[None]:
+def count_failed_calls(shop: Session, counts: Counter[str], name: str) -> Iterator[None]:
     """Counts the calls that fail despite gRPC's retries."""
 
     def total() -> int:
-        return len(shop.printed("submit failed")) + len(
-            shop.printed("WARNING:root:call failed")
-        )
+        return len(shop.printed("submit failed")) + len(shop.printed("WARNING:root:call failed"))
 
     before = total()
     yield
@@ -131,9 +122,7 @@ def count_failed_calls(
 
 
 @contextlib.contextmanager
-def send_large_requests(
-    cluster: Cluster, shop: Session, counts: Counter[str]
-) -> Iterator[None]:
+def send_large_requests(cluster: Cluster, shop: Session, counts: Counter[str]) -> Iterator[None]:
     """Afterwards, checks that each request took effect once, and cancels its tasks to free their space."""
 
     def accepted(queue: str) -> int:
@@ -144,36 +133,22 @@ def send_large_requests(
         shop.start(f"exec python generated/large_submitter.py {queue} {count} {size}")
         for queue, (count, size) in LARGE_REQUESTS.items()
     ]
-    until(
-        lambda: all(accepted(queue) > count for queue, count in before.items()),
-        "large requests",
-    )
+    until(lambda: all(accepted(queue) > count for queue, count in before.items()), "large requests")
     yield
     for submitter in submitters:
         submitter.terminate()
         assert submitter.wait(PATIENCE) == 0, "a submitter of large requests failed"
     for queue, (count, _) in LARGE_REQUESTS.items():
         requests = accepted(queue) - before[queue]
-        stored = int(
-            call(cluster.addresses[0], "GetTaskStateCounts", queue=queue)[
-                "stateCounts"
-            ]["new"]
-        )
+        stored = int(call(cluster.addresses[0], "GetTaskStateCounts", queue=queue)["stateCounts"]["new"])
         counts["large requests"] += requests
         counts["lost or duplicate large tasks"] += abs(stored - requests * count)
-        call(
-            cluster.addresses[0],
-            "CancelTasks",
-            target={"filter": {"queue": queue}, "everything": True},
-        )
+        call(cluster.addresses[0], "CancelTasks", target={"filter": {"queue": queue}, "everything": True})
 
 
 def freeze(cluster: Cluster, node: int, shop: Session, counts: Counter[str]) -> None:
     """Keeps a node frozen until the orders in progress and some new ones have finished. Its connections stay open."""
-    orders = {
-        f"notified {number}"
-        for number in range(len(shop.printed("submitted")) + ORDERS_PER_FREEZE)
-    }
+    orders = {f"notified {number}" for number in range(len(shop.printed("submitted")) + ORDERS_PER_FREEZE)}
 
     def unfinished() -> int:
         return len(orders - set(shop.printed("notified")))
@@ -186,9 +161,7 @@ def freeze(cluster: Cluster, node: int, shop: Session, counts: Counter[str]) -> 
         counts["orders stalled by a freeze"] += unfinished()
     finally:
         cluster.processes[node].send_signal(signal.SIGCONT)
-    counts["longest freeze in seconds"] = max(
-        counts["longest freeze in seconds"], round(time.monotonic() - began)
-    )
+    counts["longest freeze in seconds"] = max(counts["longest freeze in seconds"], round(time.monotonic() - began))
     assert cluster.wait_ready(0, 1, 2), cluster.stderr(node)
     wait_for_progress(shop)
 
@@ -196,15 +169,10 @@ def freeze(cluster: Cluster, node: int, shop: Session, counts: Counter[str]) -> 
 def run_load(cluster: Cluster, shop: Session, rounds: int) -> Counter[str]:
     """Returns the counts that the final state does not show."""
     counts: Counter[str] = Counter()
-    for name, text in (
-        ("submitter.py", SUBMITTER),
-        ("large_submitter.py", LARGE_SUBMITTER),
-    ):
+    for name, text in (("submitter.py", SUBMITTER), ("large_submitter.py", LARGE_SUBMITTER)):
         (shop.pipeline.home / "generated" / name).write_text(text, encoding="utf-8")
     submitter = shop.start(f"exec python generated/submitter.py {shop.log}")
-    workers = [
-        (stage, shop.start_worker(stage)) for stage in STAGES * WORKERS_PER_STAGE
-    ]
+    workers = [(stage, shop.start_worker(stage)) for stage in STAGES * WORKERS_PER_STAGE]
     wait_for_progress(shop)
     for number in range(1, rounds + 1):
         with count_failed_calls(shop, counts, "failed calls in leader kills"):
@@ -234,11 +202,7 @@ def run_load(cluster: Cluster, shop: Session, rounds: int) -> Counter[str]:
     submitter.terminate()
     assert submitter.wait(PATIENCE) == 0, "the submitter failed"
     try:
-        until(
-            lambda: not call(cluster.addresses[0], "GetQueueTaskCounts"),
-            "all tasks to finish",
-            2 * PATIENCE,
-        )
+        until(lambda: not call(cluster.addresses[0], "GetQueueTaskCounts"), "all tasks to finish", 2 * PATIENCE)
     except AssertionError:
         print("unfinished tasks:", call(cluster.addresses[0], "GetQueueAndStateCounts"))
     assert all(worker.poll() is None for _, worker in workers), "a worker has exited"
@@ -248,28 +212,16 @@ def run_load(cluster: Cluster, shop: Session, rounds: int) -> Counter[str]:
 def list_tasks(address: str, queue: str) -> Iterator[dict[str, Any]]:
     page: dict[str, Any] = {"nextPageToken": ""}
     while "nextPageToken" in page:
-        page = call(
-            address,
-            "ListTasks",
-            filter={"queue": queue, "orArchived": True},
-            pageToken=page["nextPageToken"],
-        )
+        page = call(address, "ListTasks", filter={"queue": queue, "orArchived": True}, pageToken=page["nextPageToken"])
         yield from (listed["task"] for listed in page.get("tasks", []))
 
 
 def measure(address: str, shop: Session) -> dict[str, float]:
     """Compares the server's tasks and their histories with the output of the submitter and the workers."""
     acknowledged = dict(line.split()[1:] for line in shop.printed("submitted"))
-    orders, receipts = (
-        list(list_tasks(address, "orders")),
-        list(list_tasks(address, "receipts")),
-    )
+    orders, receipts = list(list_tasks(address, "orders")), list(list_tasks(address, "receipts"))
     completed = {task["uuid"] for task in orders if task["currentState"] == "completed"}
-    work = Counter(
-        line
-        for prefix in ("charged", "packed", "notified")
-        for line in shop.printed(prefix)
-    )
+    work = Counter(line for prefix in ("charged", "packed", "notified") for line in shop.printed(prefix))
     steps = ("charged {}", "packed {} book", "packed {} lamp", "notified {}")
 
     kinds: Counter[str] = Counter()
@@ -285,21 +237,15 @@ def measure(address: str, shop: Session) -> dict[str, float]:
                 overdue += held_s > int(task["claimTimeout"]) * (1 + SWEEP_ALLOWANCE)
     return {
         "orders": len(acknowledged),
-        "duplicate submits": len(
-            {task["uuid"] for task in orders} - set(acknowledged.values())
-        ),
+        "duplicate submits": len({task["uuid"] for task in orders} - set(acknowledged.values())),
         "duplicate next tasks": max(0, len(receipts) - len(orders)),
-        "unfinished tasks": sum(
-            task["currentState"] != "completed" for task in orders + receipts
-        ),
+        "unfinished tasks": sum(task["currentState"] != "completed" for task in orders + receipts),
         "lost orders": sum(
             uuid not in completed or not all(work[step.format(order)] for step in steps)
             for order, uuid in acknowledged.items()
         ),
         "tasks held beyond their lease": overdue,
-        "orders charged twice": sum(
-            work[f"charged {order}"] > 1 for order in acknowledged
-        ),
+        "orders charged twice": sum(work[f"charged {order}"] > 1 for order in acknowledged),
         "claims": kinds["claimed"],
         "longest hold in seconds": round(longest_s, 1),
         "expired leases": kinds["timed_out"],
@@ -326,12 +272,7 @@ def main() -> None:
     finally:
         shop.close()
         cluster.stop()
-    print(
-        json.dumps(
-            {"rounds": rounds, "seconds": round(time.monotonic() - began), **results},
-            indent=2,
-        )
-    )
+    print(json.dumps({"rounds": rounds, "seconds": round(time.monotonic() - began), **results}, indent=2))
     faults = {name: results[name] for name in FAULTS if results[name]}
     assert not faults, faults
     shutil.rmtree(home)

@@ -36,9 +36,7 @@ class SituationPlan(Plan):
         return 5 if "kills" in self.features else 15
 
     def worker_options(self) -> dict[str, object]:
-        return super().worker_options() | (
-            {"grace_s": 60} if "kills" in self.features else {}
-        )
+        return super().worker_options() | ({"grace_s": 60} if "kills" in self.features else {})
 
 
 class Situation(Application):
@@ -68,23 +66,11 @@ class Situation(Application):
 
     def read_display(self) -> None:
         began = time.time()
-        tasks = (
-            self.list_tasks(uuids=list(self.ledger.tasks)) if self.ledger.tasks else {}
-        )
-        statuses = {
-            uuid: task["status"] if task["queue"] == self.queue else "moved"
-            for uuid, task in tasks.items()
-        }
+        tasks = self.list_tasks(uuids=list(self.ledger.tasks)) if self.ledger.tasks else {}
+        statuses = {uuid: task["status"] if task["queue"] == self.queue else "moved" for uuid, task in tasks.items()}
         fields = "slots", "running", "abandoned", "abandonedSlots"
-        listed = {
-            each["name"]: Slots(*(int(each.get(name, 0)) for name in fields))
-            for each in self.connected()
-        }
-        workers = {
-            worker.name: listed[worker.listed_as]
-            for worker in self.workers
-            if worker.listed_as in listed
-        }
+        listed = {each["name"]: Slots(*(int(each.get(name, 0)) for name in fields)) for each in self.connected()}
+        workers = {worker.name: listed[worker.listed_as] for worker in self.workers if worker.listed_as in listed}
         self.ledger.displays.append(Display(began, time.time(), statuses, workers))
 
     def read_scaler(self, channel: grpc.Channel) -> None:
@@ -92,24 +78,13 @@ class Situation(Application):
             return bytes([number << 3 | 2, len(data)]) + data
 
         trigger = {"queue": self.queue, "jobs": str(SLOTS), "tasksPerWorker": "5000"}
-        entries = b"".join(
-            field(3, field(1, name.encode()) + field(2, value.encode()))
-            for name, value in trigger.items()
-        )
+        entries = b"".join(field(3, field(1, name.encode()) + field(2, value.encode())) for name, value in trigger.items())
         get_metrics = channel.unary_unary("/externalscaler.ExternalScaler/GetMetrics")
-        response = get_metrics(
-            field(1, entries) + field(2, b"corndogs-workers"), timeout=PATIENCE_S
-        )
+        response = get_metrics(field(1, entries) + field(2, b"corndogs-workers"), timeout=PATIENCE_S)
         # The last field is the value as a double, unless that is 0.
-        self.ledger.replicas.append(
-            round(struct.unpack("<d", response[-8:])[0])
-            if response[-9:-8] == b"\x19"
-            else 0
-        )
+        self.ledger.replicas.append(round(struct.unpack("<d", response[-8:])[0]) if response[-9:-8] == b"\x19" else 0)
 
-    def wait(
-        self, condition: Callable[[], object], what: str, every_s: float = 0.3
-    ) -> None:
+    def wait(self, condition: Callable[[], object], what: str, every_s: float = 0.3) -> None:
         """Continues for as long as new tasks start, however slow the machine is."""
         deadline, started = time.monotonic() + PATIENCE_S, self.started()
         while not condition():
@@ -120,39 +95,20 @@ class Situation(Application):
             time.sleep(every_s)
 
     def started(self, *workers: Worker) -> set[str]:
-        return {
-            event["task"]
-            for each in workers or self.workers
-            for event in list(each.adapter.events)
-            if event["event"] == "start"
-        }
+        return {event["task"] for each in workers or self.workers for event in list(each.adapter.events) if event["event"] == "start"}
 
     def await_starts(self, tasks: list[str], *workers: Worker) -> None:
-        self.wait(
-            lambda: self.started(*workers).issuperset(tasks),
-            f"the start of {len(tasks)} tasks",
-            every_s=0.1,
-        )
+        self.wait(lambda: self.started(*workers).issuperset(tasks), f"the start of {len(tasks)} tasks", every_s=0.1)
 
     def await_empty_queue(self) -> None:
-        first_page = partial(
-            self.call, "ListTasks", filter={"queue": self.queue}, pageSize=1
-        )
-        self.wait(
-            lambda: not {"tasks", "nextPageToken"} & set(first_page()), "an empty queue"
-        )
+        first_page = partial(self.call, "ListTasks", filter={"queue": self.queue}, pageSize=1)
+        self.wait(lambda: not {"tasks", "nextPageToken"} & set(first_page()), "an empty queue")
 
-    def add(
-        self, durations: list[float], keys: list[str] | None = None, **step: float
-    ) -> list[str]:
+    def add(self, durations: list[float], keys: list[str] | None = None, **step: float) -> list[str]:
         """Submits stubborn tasks, by default each with its own key."""
-        keys = keys or [
-            f"k{len(self.submitted) + number}" for number in range(len(durations))
-        ]
+        keys = keys or [f"k{len(self.submitted) + number}" for number in range(len(durations))]
         steps = [{"s": seconds, "mode": "stubborn", **step} for seconds in durations]
-        return self.submit_all(
-            [self.task(each, key) for each, key in zip(steps, keys, strict=True)]
-        )
+        return self.submit_all([self.task(each, key) for each, key in zip(steps, keys, strict=True)])
 
     def keys(self, tasks: list[str]) -> list[str]:
         return [self.ledger.tasks[uuid].key for uuid in tasks]
@@ -160,10 +116,7 @@ class Situation(Application):
     def cancel(self, tasks: list[str], force: bool = False) -> None:
         for uuid in tasks:
             task, began = self.ledger.tasks[uuid], time.time()
-            task.canceled_at, task.forced_at = (
-                min(task.canceled_at, began),
-                began if force else math.inf,
-            )
+            task.canceled_at, task.forced_at = min(task.canceled_at, began), began if force else math.inf
             self.call("CancelTask", uuid=uuid, force=force)
             task.cancel_latency_s += time.time() - began
 
@@ -173,9 +126,7 @@ class Situation(Application):
         if kind == "purge":
             self.call("CancelTasks", target=whole_queue, force=True)
         elif kind == "cancel":
-            self.call(
-                "CancelTasks", target={"filter": {"metadata": {"customer": self.queue}}}
-            )
+            self.call("CancelTasks", target={"filter": {"metadata": {"customer": self.queue}}})
         elif kind == "move":
             self.call("UpdateTasks", target=whole_queue, newQueue=f"{self.queue}-moved")
         else:
@@ -193,11 +144,7 @@ class Situation(Application):
 
     def congest(self) -> tuple[list[str], list[str]]:
         """Returns all tasks of a backlog, and those that wait, just as slow ones take all slots. A buffer is then full."""
-        ahead, behind = (
-            (4, 8)
-            if "auto-prefetch" in UNSUPPORTED.get(self.plan.runtime, ())
-            else (40, 55)
-        )
+        ahead, behind = (4, 8) if "auto-prefetch" in UNSUPPORTED.get(self.plan.runtime, ()) else (40, 55)
         tasks = self.add([SHORT_S] * ahead + [SLOW_S] * SLOTS + [SHORT_S] * behind)
         self.await_starts(tasks[ahead:-behind])
         return tasks, tasks[-behind:]
@@ -295,9 +242,7 @@ def backlog(app: Situation) -> None:
     hung = app.hang(1)
     blocked = app.add([SHORT_S] * 10, app.keys(hung) * 10)
     durations = app.plan.chance.choices([SHORT_S, 0.7], [25, 1], k=60)
-    app.await_starts(
-        app.add(durations, [f"shared{number % 6}" for number in range(60)])
-    )
+    app.await_starts(app.add(durations, [f"shared{number % 6}" for number in range(60)]))
     app.cancel(hung, force=True)
     app.await_starts(blocked)
 
@@ -326,22 +271,10 @@ def make_plans(seed: int, names: list[str], runtimes: list[str]) -> list[Plan]:
     plans: list[Plan] = []
     for number, name in enumerate(names):
         _, features, alternatives = SITUATIONS[name]
-        if able := [
-            each for each in runtimes if features.isdisjoint(UNSUPPORTED.get(each, ()))
-        ]:
-            runtime, chance = (
-                able[(seed // 2 + number) % len(able)],
-                random.Random(f"{seed} {name}"),
-            )
+        if able := [each for each in runtimes if features.isdisjoint(UNSUPPORTED.get(each, ()))]:
+            runtime, chance = able[(seed // 2 + number) % len(able)], random.Random(f"{seed} {name}")
             chosen = {chance.choice(alternatives)} if alternatives else set()
             if "auto-prefetch" not in features and chance.random() < 0.25:
                 chosen.add("polling")
-            plans.append(
-                SituationPlan(
-                    runtime,
-                    name,
-                    (features | chosen) - UNSUPPORTED.get(runtime, set()),
-                    chance,
-                )
-            )
+            plans.append(SituationPlan(runtime, name, (features | chosen) - UNSUPPORTED.get(runtime, set()), chance))
     return plans

@@ -5,25 +5,8 @@ from collections.abc import Callable
 
 from sidekiq import HAS_RUBY
 
-FEATURES = {
-    "hooks",
-    "library",
-    "lifecycle",
-    "polling",
-    "stream",
-    "throttle",
-    "time_limit",
-    "usage",
-    "weights",
-}
-FEATURES |= {
-    "last_progress",
-    "log_records",
-    "moves",
-    "progress_bars",
-    "stacks",
-    "task_logs",
-}
+FEATURES = {"hooks", "library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
+FEATURES |= {"last_progress", "log_records", "moves", "progress_bars", "stacks", "task_logs"}
 CAPABILITIES = {
     "reasons",
     "release",
@@ -46,35 +29,14 @@ CAPABILITIES = {
 """What a row may need of the server. Servers before 0.3.0 announce none of them."""
 
 IS_RELEASED_SERVER = os.environ.get("CORNDOGS_TEST_SERVER") == "released"
-MISSING_CAPABILITIES = (
-    CAPABILITIES
-    if IS_RELEASED_SERVER
-    else set(os.environ.get("CORNDOGS_TEST_SERVER_LACKS", "").split())
-)
+MISSING_CAPABILITIES = CAPABILITIES if IS_RELEASED_SERVER else set(os.environ.get("CORNDOGS_TEST_SERVER_LACKS", "").split())
 # The Python client has all features.
 _WORKER_FEATURES = {
     "go": FEATURES - {"progress_bars"},
     "typescript": FEATURES - {"progress_bars", "stacks"},
     "rust": FEATURES - {"hooks", "moves", "progress_bars", "stacks"},
-    "cli": FEATURES
-    - {
-        "hooks",
-        "library",
-        "last_progress",
-        "log_records",
-        "moves",
-        "progress_bars",
-        "stacks",
-        "task_logs",
-    },
-    "sidekiq": {
-        "lifecycle",
-        "log_records",
-        "polling",
-        "stacks",
-        "task_logs",
-        "weights",
-    },
+    "cli": FEATURES - {"hooks", "library", "last_progress", "log_records", "moves", "progress_bars", "stacks", "task_logs"},
+    "sidekiq": {"lifecycle", "log_records", "polling", "stacks", "task_logs", "weights"},
     "external": set(os.environ.get("CORNDOGS_TEST_FEATURES", "stream").split()),
 }
 _SIDEKIQ_DIFFERS = {
@@ -85,9 +47,7 @@ _SIDEKIQ_DIFFERS = {
     "row_89_a_slot_is_reused_whatever_ends_the_attempt": "a job that ignores its interruption keeps its thread",
     "row_104_a_handler_logs_after_its_attempt_has_ended": "a lost lease interrupts no job",
 }
-assert _WORKER_FEATURES["external"] <= FEATURES, (
-    f"CORNDOGS_TEST_FEATURES may contain only {sorted(FEATURES)}"
-)
+assert _WORKER_FEATURES["external"] <= FEATURES, f"CORNDOGS_TEST_FEATURES may contain only {sorted(FEATURES)}"
 
 
 def needs(*names: str) -> Callable:
@@ -120,9 +80,7 @@ def applies(row: Callable, client: str, polls: bool) -> bool:
         return False
     # It always polls, and supports no server before 0.4.0. test_sidekiq.py reports a missing Ruby.
     is_too_old = "handler_reports" in MISSING_CAPABILITIES
-    if client == "sidekiq" and (
-        not HAS_RUBY or polls or is_too_old or row.__name__ in _SIDEKIQ_DIFFERS
-    ):
+    if client == "sidekiq" and (not HAS_RUBY or polls or is_too_old or row.__name__ in _SIDEKIQ_DIFFERS):
         return False
     wanted = needs_of(row) - CAPABILITIES | ({"polling"} if polls else set())
     return wanted <= _WORKER_FEATURES.get(client, FEATURES)

@@ -20,14 +20,7 @@ def claimed(trial, then=None, request=None, **fields):
     task = trial.call("GetNextTask", queue=trial.queue, overrideTimeout="3600")["task"]
     assert task["uuid"] == uuid
     if then:
-        trial.call(
-            then,
-            **{
-                name: task[name]
-                for name in ("uuid", "queue", "currentState", "attempt")
-            },
-            **request or {},
-        )
+        trial.call(then, **{name: task[name] for name in ("uuid", "queue", "currentState", "attempt")}, **request or {})
     return uuid
 
 
@@ -53,16 +46,8 @@ def row_75_tasks_are_reported_and_listed_by_status(trial):
         found = client.do("get", uuid=uuid)
         assert found["status"] == status
         assert client.do("list", queue=trial.queue, statuses=[status]) == [found]
-    assert set(listed(trial, client, statuses=["completed", "active"])) == {
-        tasks["completed"],
-        tasks["running"],
-    }
-    for state, status in {
-        "waiting": "waiting",
-        "scheduled": "scheduled",
-        "active": "running",
-        "failed": "dead",
-    }.items():
+    assert set(listed(trial, client, statuses=["completed", "active"])) == {tasks["completed"], tasks["running"]}
+    for state, status in {"waiting": "waiting", "scheduled": "scheduled", "active": "running", "failed": "dead"}.items():
         assert listed(trial, client, state=state) == [tasks[status]]
     with pytest.raises(Refused, match="invalid"):
         listed(trial, client, statuses=["sheduled"])
@@ -74,26 +59,16 @@ def row_76_a_unique_key_finds_live_and_finished_tasks(trial):
     assert client.do("get", **key) is None
     finished = claimed(trial, "CompleteTask", uniqueKey=key["unique_key"])
     assert client.do("get", **key)["uuid"] == finished
-    live, other = (
-        trial.submit(uniqueKey=key["unique_key"]),
-        trial.submit(uniqueKey="order 4711"),
-    )
+    live, other = trial.submit(uniqueKey=key["unique_key"]), trial.submit(uniqueKey="order 4711")
     assert client.do("get", **key)["uuid"] == live
     assert {task["uuid"] for task in client.do("list", **key)} == {finished, live}
     assert [client.do("cancel_all", **key) for _ in range(2)] == [1, 0]
-    assert [trial.state(uuid) for uuid in (finished, live, other)] == [
-        "completed",
-        "canceled",
-        "submitted",
-    ]
+    assert [trial.state(uuid) for uuid in (finished, live, other)] == ["completed", "canceled", "submitted"]
 
 
 @needs("library", "task_statuses")
 def row_77_lists_follow_submit_or_due_time(trial):
-    client, uuids = (
-        trial.adapter(),
-        sorted((str(uuid4()) for _ in range(3)), reverse=True),
-    )
+    client, uuids = trial.adapter(), sorted((str(uuid4()) for _ in range(3)), reverse=True)
     for uuid, hours in zip(uuids, (5, 1, 9)):
         trial.submit(uuid=uuid, notBefore=in_hours(hours))
     assert listed(trial, client, order="submit_time") == uuids
@@ -111,11 +86,7 @@ def row_78_retrying_and_running_early_are_separate(trial):
         if trial.client != "typescript":
             with pytest.raises(Refused, match=r"[eE]verything"):
                 client.do(do, queue=trial.queue)
-    for do, wanted, status in (
-        ("requeue", {}, "dead"),
-        ("run_now", {}, "scheduled"),
-        ("requeue", {"statuses": ["retrying"]}, "retrying"),
-    ):
+    for do, wanted, status in (("requeue", {}, "dead"), ("run_now", {}, "scheduled"), ("requeue", {"statuses": ["retrying"]}, "retrying")):
         assert client.do(do, queue=trial.queue, everything=True, **wanted) == 1
         assert trial.task(tasks[status])["status"] == "waiting"
     assert client.do("cancel_all", queue=trial.queue, everything=True) == 4
@@ -126,35 +97,20 @@ def row_78_retrying_and_running_early_are_separate(trial):
 def row_79_a_finished_task_runs_again_with_its_kept_or_a_new_payload(trial):
     client = trial.adapter()
     client.do("keep_payloads", queue=trial.queue, value=-1)
-    assert (
-        trial.call("GetQueue", queue=trial.queue)["settings"]["payloadRetention"]
-        == "-1"
-    )
+    assert trial.call("GetQueue", queue=trial.queue)["settings"]["payloadRetention"] == "-1"
     dropped = claimed(trial, "CompleteTask", arguments={"order": 1})
     client.do("keep_payloads", queue=trial.queue, value=3600)
     kept = claimed(trial, "CompleteTask", arguments={"order": 2})
     found = [client.do("get", uuid=uuid) for uuid in (dropped, kept)]
     assert [task["arguments"] for task in found] == [None, {"order": 2}]
-    assert (
-        client.do(
-            "list", queue=trial.queue, statuses=["completed"], order="submit_time"
-        )
-        == found
-    )
+    assert client.do("list", queue=trial.queue, statuses=["completed"], order="submit_time") == found
     with pytest.raises(Refused, match="payload"):
         client.do("rerun", uuid=dropped)
     with pytest.raises(Refused):
         client.do("rerun", uuid=str(uuid4()))
-    for order, uuid in (
-        (2, client.do("rerun", uuid=kept)),
-        (3, client.do("rerun", uuid=dropped, arguments={"order": 3})),
-    ):
+    for order, uuid in ((2, client.do("rerun", uuid=kept)), (3, client.do("rerun", uuid=dropped, arguments={"order": 3}))):
         task = client.do("get", uuid=uuid)
-        assert (task["uuid"], task["status"], task["arguments"]) == (
-            uuid,
-            "waiting",
-            {"order": order},
-        )
+        assert (task["uuid"], task["status"], task["arguments"]) == (uuid, "waiting", {"order": order})
 
 
 def without_capabilities(data):
@@ -166,16 +122,10 @@ def without_capabilities(data):
 def row_80_an_older_node_never_widens_a_cancel(trial):
     """An older node ignores unknown fields in protobuf, and rejects them in JSON."""
     other, filters = trial.submit(), ({"unique_key": "k"}, {"statuses": ["scheduled"]})
-    calls = [(do, wanted) for do in ("list", "cancel_all") for wanted in filters] + [
-        ("list", {"order": "due_time"})
-    ]
+    calls = [(do, wanted) for do in ("list", "cancel_all") for wanted in filters] + [("list", {"order": "due_time"})]
     if IS_RELEASED_SERVER:
         client = trial.adapter()
-        calls += [
-            ("get", filters[0]),
-            ("run_now", {"statuses": ["scheduled"]}),
-            ("keep_payloads", {"value": 60}),
-        ]
+        calls += [("get", filters[0]), ("run_now", {"statuses": ["scheduled"]}), ("keep_payloads", {"value": 60})]
     elif trial.client in BY_CONNECT:
         gate = trial.gate()
         client = trial.adapter(gate.address)
@@ -188,9 +138,7 @@ def row_80_an_older_node_never_widens_a_cancel(trial):
         with pytest.raises(Refused, match="too old"):
             client.do(do, queue=trial.queue, **wanted)
     assert trial.state(other) == "submitted"
-    assert listed(trial, client, state="submitted") == [
-        client.do("get", uuid=other)["uuid"]
-    ]
+    assert listed(trial, client, state="submitted") == [client.do("get", uuid=other)["uuid"]]
 
 
 @needs("library", "strict_bulk")

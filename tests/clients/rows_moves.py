@@ -35,9 +35,7 @@ def older_server(trial: Trial) -> Gate:
     """Returns a gate that hides the capability `stages`, and the stages of claimed tasks."""
 
     def hide(response: Any) -> Any:
-        response.capabilities[:] = [
-            name for name in response.capabilities if name != "stages"
-        ]
+        response.capabilities[:] = [name for name in response.capabilities if name != "stages"]
         return response
 
     def hide_in_stream(response: pb.WorkResponse) -> pb.WorkResponse:
@@ -47,9 +45,7 @@ def older_server(trial: Trial) -> Gate:
 
     gate = trial.gate()
     gate.answer = hide_in_stream
-    gate.rewrite_response["ListTasks"] = lambda data: hide(
-        pb.ListTasksResponse.FromString(data)
-    ).SerializeToString()
+    gate.rewrite_response["ListTasks"] = lambda data: hide(pb.ListTasksResponse.FromString(data)).SerializeToString()
     gate.unknown_fields += ["stage", "clearSteps"]
     return gate
 
@@ -58,20 +54,9 @@ def older_server(trial: Trial) -> Gate:
 def row_106_tasks_are_submitted_to_and_claimed_from_a_state(trial: Trial) -> None:
     other, worker = trial.submit(), trial.worker(state="new")
     steps = [{"do": "next", "queue": trial.queue, "state": "paid"}]
-    trial.ends(
-        worker.do(
-            "submit",
-            function="act",
-            arguments={"steps": steps},
-            queue=trial.queue,
-            state="new",
-        )
-    )
+    trial.ends(worker.do("submit", function="act", arguments={"steps": steps}, queue=trial.queue, state="new"))
     assert trial.state(other) == "submitted"
-    assert trial.call("GetTaskStateCounts", queue=trial.queue)["stateCounts"] == {
-        "submitted": "1",
-        "paid": "1",
-    }
+    assert trial.call("GetTaskStateCounts", queue=trial.queue)["stateCounts"] == {"submitted": "1", "paid": "1"}
 
 
 @needs("moves")
@@ -79,13 +64,7 @@ def row_106_the_function_of_a_stage_gets_tasks_of_any_name(trial: Trial) -> None
     trial.worker(stage="paid")
     named = trial.submit(*returns(7), function="charge", currentState="paid")
     payload = base64.b64encode(json.dumps({"steps": returns(8)}).encode()).decode()
-    unnamed = trial.call(
-        "SubmitTask",
-        queue=trial.queue,
-        currentState="paid",
-        payload=payload,
-        keepResult=True,
-    )["task"]["uuid"]
+    unnamed = trial.call("SubmitTask", queue=trial.queue, currentState="paid", payload=payload, keepResult=True)["task"]["uuid"]
     assert [trial.result(named), trial.result(unnamed)] == [7, 8]
 
 
@@ -93,32 +72,18 @@ def row_106_the_function_of_a_stage_gets_tasks_of_any_name(trial: Trial) -> None
 def row_107_a_move_keeps_or_replaces_payload_and_priority(trial: Trial) -> None:
     trial.worker(state="new")
     kept = trial.submit(move("paid"), currentState="new", priority=PRIORITY)
-    replaced = trial.submit(
-        move("paid", steps=returns(7), priority=0), currentState="new", priority=5
-    )
-    for uuid, steps, priority in (
-        (kept, [move("paid")], PRIORITY),
-        (replaced, returns(7), "0"),
-    ):
+    replaced = trial.submit(move("paid", steps=returns(7), priority=0), currentState="new", priority=5)
+    for uuid, steps, priority in (kept, [move("paid")], PRIORITY), (replaced, returns(7), "0"):
         task = arrived(trial, uuid, "paid")
-        assert (
-            json.loads(base64.b64decode(task["payload"])),
-            task.get("priority", "0"),
-        ) == ({"steps": steps}, priority)
+        assert (json.loads(base64.b64decode(task["payload"])), task.get("priority", "0")) == ({"steps": steps}, priority)
         assert (task["attempt"], task.get("failedAttempts", "0")) == ("1", "0")
 
 
 @needs("moves", "version_11")
-def row_107_a_move_keeps_a_priority_that_has_changed_during_the_attempt(
-    trial: Trial,
-) -> None:
+def row_107_a_move_keeps_a_priority_that_has_changed_during_the_attempt(trial: Trial) -> None:
     worker, uuid = trial.worker(), trial.submit(WAIT, move("paid"), priority=1)
     until(lambda: trial.task(uuid).get("isInFlight"), "the claim")
-    trial.call(
-        "UpdateTasks",
-        target={"filter": {"uuids": [uuid]}, "includeInFlight": True},
-        priority=9,
-    )
+    trial.call("UpdateTasks", target={"filter": {"uuids": [uuid]}, "includeInFlight": True}, priority=9)
     worker.do("go")
     assert arrived(trial, uuid, "paid")["priority"] == "9"
 
@@ -147,11 +112,7 @@ def row_107_a_batch_moves_each_task_separately(trial: Trial) -> None:
 @needs("moves")
 def row_107_an_invalid_move_is_not_retried(trial: Trial) -> None:
     trial.worker()
-    for state, error in {
-        "": "empty",
-        "submitted-working": "working state",
-        "completed": "not a stage",
-    }.items():
+    for state, error in {"": "empty", "submitted-working": "working state", "completed": "not a stage"}.items():
         task = arrived(trial, trial.submit(move(state), maxAttempts=25), "dead")
         assert task["attempt"] == "1"
         assert error in task["lastError"]
@@ -161,13 +122,7 @@ def row_107_an_invalid_move_is_not_retried(trial: Trial) -> None:
 def row_108_a_move_reports_its_usage_and_is_a_success_for_its_log(trial: Trial) -> None:
     tokens = limit(trial, "tokens", unit="tokens", amount=10_000, per=3600)
     worker = logging_worker(trial, "failed")
-    uuid = trial.submit(
-        log("line"),
-        WAIT,
-        {"do": "use", "tokens": 700},
-        move("paid"),
-        costs={"tokens": 4000},
-    )
+    uuid = trial.submit(log("line"), WAIT, {"do": "use", "tokens": 700}, move("paid"), costs={"tokens": 4000})
     trial.await_log(uuid, "line 0", attempt=1)
     worker.do("go")
     arrived(trial, uuid, "paid")
@@ -177,12 +132,7 @@ def row_108_a_move_reports_its_usage_and_is_a_success_for_its_log(trial: Trial) 
 
 @needs("moves", "stages")
 def row_108_the_next_stage_gets_unread_signals_but_no_steps(trial: Trial) -> None:
-    packing = [
-        {
-            "do": "together",
-            "steps": [step("a", 2), wait("read", timeout_s=1), wait("unread")],
-        }
-    ]
+    packing = [{"do": "together", "steps": [step("a", 2), wait("read", timeout_s=1), wait("unread")]}]
     uuid = trial.submit(step("a", 1), wait("read"), move("paid", steps=packing))
     signal(trial, uuid, "read", 3)
     signal(trial, uuid, "unread", 4)
@@ -192,26 +142,13 @@ def row_108_the_next_stage_gets_unread_signals_but_no_steps(trial: Trial) -> Non
 
 
 @needs("moves", "step_recovery")
-def row_108_an_earlier_server_gets_no_new_fields_and_no_task_with_steps(
-    trial: Trial,
-) -> None:
+def row_108_an_earlier_server_gets_no_new_fields_and_no_task_with_steps(trial: Trial) -> None:
     gate = older_server(trial)
     trial.worker(gate.address, stage="new")
-    arrived(
-        trial,
-        trial.submit({"do": "use", "tokens": 1}, move("paid"), currentState="new"),
-        "paid",
-    )
+    arrived(trial, trial.submit({"do": "use", "tokens": 1}, move("paid"), currentState="new"), "paid")
     [sent] = [act.update for act in gate.acts() if act.HasField("update")]
-    assert not {"clear_steps", "read_signals", "used", "handler"} & {
-        field.name for field, _ in sent.ListFields()
-    }
-    assert (
-        "too old"
-        in arrived(
-            trial, trial.submit(step("a"), move("paid"), currentState="new"), "dead"
-        )["lastError"]
-    )
+    assert not {"clear_steps", "read_signals", "used", "handler"} & {field.name for field, _ in sent.ListFields()}
+    assert "too old" in arrived(trial, trial.submit(step("a"), move("paid"), currentState="new"), "dead")["lastError"]
 
 
 @needs("moves")
@@ -226,24 +163,10 @@ def row_109_a_move_whose_response_is_lost_is_applied_once(trial: Trial) -> None:
         return True
 
     def keys() -> list[str]:
-        return [
-            each.key
-            for each in (
-                *gate.of("UpdateTask"),
-                *(act for act in gate.acts() if act.HasField("update")),
-            )
-        ]
+        return [each.key for each in (*gate.of("UpdateTask"), *(act for act in gate.acts() if act.HasField("update")))]
 
-    gate.lose = lambda call: (
-        grpc.StatusCode.UNAVAILABLE
-        if call.method == "UpdateTask" and lose_first()
-        else None
-    )
-    gate.answer = lambda response: (
-        pb.WorkResponse(is_leaving=True)
-        if keys() and response.answers and lose_first()
-        else response
-    )
+    gate.lose = lambda call: grpc.StatusCode.UNAVAILABLE if call.method == "UpdateTask" and lose_first() else None
+    gate.answer = lambda response: pb.WorkResponse(is_leaving=True) if keys() and response.answers and lose_first() else response
     uuid = trial.submit(move("paid"))
     worker = trial.worker(gate.address)
     until(lambda: len(keys()) > 1, "the resent move")
@@ -268,21 +191,15 @@ def row_109_a_move_outlasts_an_outage_longer_than_its_lease(trial: Trial) -> Non
 
 
 @needs("moves", "stages")
-def row_109_a_resent_move_outlasts_a_timeout_that_the_worker_has_not_noticed(
-    trial: Trial,
-) -> None:
+def row_109_a_resent_move_outlasts_a_timeout_that_the_worker_has_not_noticed(trial: Trial) -> None:
     gate = trial.gate()
-    gate.ask = lambda request: (
-        None if any(act.HasField("update") for act in gate.acts()) else request
-    )
+    gate.ask = lambda request: None if any(act.HasField("update") for act in gate.acts()) else request
     between = trial.proxy(gate.port)
     worker = trial.worker(between.address, lease_s=600)
     uuid = trial.submit(move("paid"), retryBackoff=None)
     until(lambda: any(act.HasField("update") for act in gate.acts()), "the move")
     between.close()
-    trial.call(
-        "CleanUpTimedOut", queue=trial.queue, atTime=str(time.time_ns() + 3600 * 10**9)
-    )
+    trial.call("CleanUpTimedOut", queue=trial.queue, atTime=str(time.time_ns() + 3600 * 10**9))
     between.port = trial.server.port
     between.reopen()
     assert arrived(trial, uuid, "paid")["attempt"] == "1"
@@ -293,13 +210,7 @@ def row_109_a_resent_move_outlasts_a_timeout_that_the_worker_has_not_noticed(
 def row_110_a_filter_selects_a_stage_unless_the_server_is_too_old(trial: Trial) -> None:
     other = claimed(trial, "FailTask", {"retryAfter": "-1"})
     dead, waiting = trial.submit(currentState="paid"), trial.submit(currentState="paid")
-    trial.call(
-        "FailTask",
-        uuid=trial.call("GetNextTask", queue=trial.queue, currentState="paid")["task"][
-            "uuid"
-        ],
-        retryAfter="-1",
-    )
+    trial.call("FailTask", uuid=trial.call("GetNextTask", queue=trial.queue, currentState="paid")["task"]["uuid"], retryAfter="-1")
     wanted = {"queue": trial.queue, "stage": "paid", "state": "dead"}
     with pytest.raises(Refused, match="too old|unrecognized field"):
         trial.adapter(older_server(trial).address).do("requeue", **wanted)
@@ -308,10 +219,7 @@ def row_110_a_filter_selects_a_stage_unless_the_server_is_too_old(trial: Trial) 
         return
     client = trial.adapter()
     assert set(listed(trial, client, stage="paid")) == {dead, waiting}
-    assert [client.do("get", uuid=uuid)["stage"] for uuid in (other, dead)] == [
-        "submitted",
-        "paid",
-    ]
+    assert [client.do("get", uuid=uuid)["stage"] for uuid in (other, dead)] == ["submitted", "paid"]
     assert client.do("requeue", **wanted) == 1
     assert [trial.state(uuid) for uuid in (other, dead)] == ["dead", "paid"]
 
@@ -319,23 +227,10 @@ def row_110_a_filter_selects_a_stage_unless_the_server_is_too_old(trial: Trial) 
 @needs("moves")
 def row_111_a_pipeline_runs_in_the_test_mode(trial: Trial) -> None:
     client = trial.adapter()
-    packing = [
-        {
-            "do": "together",
-            "steps": [step("a", 2), wait("read", timeout_s=1), wait("unread")],
-        }
-    ]
+    packing = [{"do": "together", "steps": [step("a", 2), wait("read", timeout_s=1), wait("unread")]}]
     steps = [step("a", 1), wait("read"), move("paid", steps=packing)]
-    inputs = [
-        {"at_s": 1, "signal": "unread", "value": 4},
-        {"at_s": 2, "signal": "read", "value": 3},
-    ]
+    inputs = [{"at_s": 1, "signal": "unread", "value": 4}, {"at_s": 2, "signal": "read", "value": 3}]
     for replay in False, True:
-        outcome = client.do(
-            "in_place", function="act", steps=steps, inputs=inputs, replay=replay
-        )
+        outcome = client.do("in_place", function="act", steps=steps, inputs=inputs, replay=replay)
         assert outcome == {"state": "completed", "result": [2, "timeout", 4]}
-    assert (
-        client.do("in_place", function="act", steps=[move("shipped")])["state"]
-        == "shipped"
-    )
+    assert client.do("in_place", function="act", steps=[move("shipped")])["state"] == "shipped"

@@ -46,12 +46,7 @@ KINDS = {
     ResultMissing: "missing",
     TypeError: "arguments",
 }
-FLAGS = {
-    "prefetch": "--prefetch",
-    "max_abandoned": "--max-abandoned",
-    "default_time_limit_s": "--time-limit",
-    "state": "--state",
-}
+FLAGS = {"prefetch": "--prefetch", "max_abandoned": "--max-abandoned", "default_time_limit_s": "--time-limit", "state": "--state"}
 
 lock = threading.Lock()
 go = threading.Event()
@@ -129,12 +124,7 @@ MADE: dict[str, Any] = {
 async def act(steps: list[dict[str, Any]]) -> Any:
     """Does what a test wants of a handler."""
     task = current_job().task
-    say(
-        event="begun",
-        task=task.uuid,
-        attempt=task.attempt,
-        last=current_job().is_last_attempt,
-    )
+    say(event="begun", task=task.uuid, attempt=task.attempt, last=current_job().is_last_attempt)
     result = None
     for step in steps:
         result = await STEPS[step["do"]](step)
@@ -145,9 +135,7 @@ async def act(steps: list[dict[str, Any]]) -> Any:
 def declare_cancelable(names: Any, **options: Any) -> None:
     for name, rule in ("cancelable", True), ("strict", "strict"):
         if name in names:
-            app.task(name=name, keep_result=True, handles_cancel=rule, **options)(
-                act.function
-            )
+            app.task(name=name, keep_result=True, handles_cancel=rule, **options)(act.function)
 
 
 async def block(_: dict[str, Any]) -> None:
@@ -196,26 +184,14 @@ def on_dead(task: Task, _: TaskFailed) -> None:
 async def work(step: dict[str, Any], jobs: Any = None) -> None:
     def write(event: str) -> None:
         for task in (job.task for job in jobs or [current_job()]):
-            say(
-                event=event,
-                task=task.uuid,
-                attempt=task.attempt,
-                at=time.time(),
-                finished=not cancellation,
-            )
+            say(event=event, task=task.uuid, attempt=task.attempt, at=time.time(), finished=not cancellation)
 
-    seconds = (
-        step["s"]
-        if current_job().task.failed_attempts
-        else step.get("first_s", step["s"])
-    )
+    seconds = step["s"] if current_job().task.failed_attempts else step.get("first_s", step["s"])
     end, cancellation = time.monotonic() + seconds, None
     write("start")
     if step["mode"] == "crash":
         os._exit(9)
-    while time.monotonic() < end and not (
-        cancellation and step["mode"] == "cooperative"
-    ):
+    while time.monotonic() < end and not (cancellation and step["mode"] == "cooperative"):
         try:
             await asyncio.sleep(end - time.monotonic())
         except asyncio.CancelledError as error:
@@ -250,13 +226,8 @@ async def log(step: dict[str, Any]) -> None:
 class MaskingFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         fields = getattr(record, "fields", {})
-        masked = {
-            name: "***" if name == "password" else value
-            for name, value in fields.items()
-        }
-        return json.dumps(
-            {"level": record.levelname, "message": record.getMessage(), **masked}
-        )
+        masked = {name: "***" if name == "password" else value for name, value in fields.items()}
+        return json.dumps({"level": record.levelname, "message": record.getMessage(), **masked})
 
 
 class Forwarder(logging.Handler):
@@ -280,11 +251,7 @@ class Unprintable:
 RECORDS: dict[str, tuple[Any, ...]] = {
     "suppressed": (logging.DEBUG, {}, "hidden"),
     "masked": (logging.INFO, {"password": "hunter2"}, "signed in"),
-    "fields": (
-        logging.ERROR,
-        {"order": 4711, "code": "card_expired"},
-        "payment declined",
-    ),
+    "fields": (logging.ERROR, {"order": 4711, "code": "card_expired"}, "payment declined"),
     "unprintable": (logging.INFO, {}, "odd value %s", Unprintable()),
 }
 # It isn't registered, so the worker still configures the root logger.
@@ -294,9 +261,7 @@ structured.addHandler(Forwarder())
 
 async def log_record(step: dict[str, Any]) -> None:
     level, fields, *message = RECORDS[step["case"]]
-    logger = (
-        logging.getLogger("contract") if step["case"] == "unprintable" else structured
-    )
+    logger = logging.getLogger("contract") if step["case"] == "unprintable" else structured
     logger.log(level, *message, extra={"fields": fields})
 
 
@@ -307,24 +272,16 @@ async def bar(step: dict[str, Any]) -> None:
 
 
 async def submit_more(step: dict[str, Any]) -> None:
-    await act.using(queue=step["queue"], unique_key=step.get("unique_key", "")).asubmit(
-        []
-    )
+    await act.using(queue=step["queue"], unique_key=step.get("unique_key", "")).asubmit([])
 
 
 async def follow(step: dict[str, Any]) -> Any:
     metadata = {f"key{number}": "value" for number in range(step.get("times", 0))}
-    return act.using(
-        queue=step["queue"], state=step.get("state", ""), metadata=metadata
-    ).task([])
+    return act.using(queue=step["queue"], state=step.get("state", ""), metadata=metadata).task([])
 
 
 async def move(step: dict[str, Any]) -> Move:
-    return Move(
-        step["state"],
-        {"steps": step["steps"]} if "steps" in step else None,
-        step.get("priority"),
-    )
+    return Move(step["state"], {"steps": step["steps"]} if "steps" in step else None, step.get("priority"))
 
 
 async def fail(step: dict[str, Any]) -> None:
@@ -345,12 +302,7 @@ async def use(step: dict[str, Any]) -> None:
 
 async def refuse(step: dict[str, Any]) -> None:
     if current_job().task.attempt <= step["times"]:
-        raise Retry(
-            timedelta(seconds=step["s"]),
-            "too many requests",
-            pause=step["limit"],
-            counts=False,
-        )
+        raise Retry(timedelta(seconds=step["s"]), "too many requests", pause=step["limit"], counts=False)
 
 
 async def parts(_: dict[str, Any]) -> list[Any]:
@@ -382,13 +334,8 @@ async def bulk(items: list[Item]) -> list[int | Move | Exception]:
             raise RuntimeError("bad batch")
         if item.mode == "wait":
             await wait({})
-        failures = {
-            "error": ValueError(f"bad item {item.n}"),
-            "retry": Retry(timedelta(seconds=100)),
-        }
-        results.append(
-            Move("paid") if item.mode == "move" else failures.get(item.mode, 2 * item.n)
-        )
+        failures = {"error": ValueError(f"bad item {item.n}"), "retry": Retry(timedelta(seconds=100))}
+        results.append(Move("paid") if item.mode == "move" else failures.get(item.mode, 2 * item.n))
     return results
 
 
@@ -425,12 +372,7 @@ def filter_of(statuses: list[str] | None = None, **others: Any) -> TaskFilter:
 def summary(task: Task | None) -> dict[str, Any] | None:
     if task is None:
         return None
-    return {
-        "uuid": task.uuid,
-        "status": task.status,
-        "stage": task.stage,
-        "arguments": json.loads(task.payload or "null"),
-    }
+    return {"uuid": task.uuid, "status": task.status, "stage": task.stage, "arguments": json.loads(task.payload or "null")}
 
 
 class Calls(StepCalls):
@@ -445,28 +387,14 @@ class Calls(StepCalls):
         self.client = Client(addresses)
         return list(self.client.addresses)
 
-    async def submit(
-        self, function: str, arguments: dict[str, Any], queue: str, **options: Any
-    ) -> str:
-        timeout_s, result_timeout_s = (
-            options.pop("timeout_s", None),
-            options.pop("result_timeout_s", None),
-        )
-        spans = {
-            name[:-2]: options.pop(name)
-            for name in list(options)
-            if name.endswith("_s")
-        }
+    async def submit(self, function: str, arguments: dict[str, Any], queue: str, **options: Any) -> str:
+        timeout_s, result_timeout_s = options.pop("timeout_s", None), options.pop("result_timeout_s", None)
+        spans = {name[:-2]: options.pop(name) for name in list(options) if name.endswith("_s")}
         if "backoff" in spans:
-            options["retry_backoff"] = RetryBackoff(
-                timedelta(seconds=spans.pop("backoff"))
-            )
+            options["retry_backoff"] = RetryBackoff(timedelta(seconds=spans.pop("backoff")))
         options |= {name: timedelta(seconds=span) for name, span in spans.items()}
         if function == "values":
-            arguments = {
-                name: MADE.get(name, lambda same: same)(value)
-                for name, value in arguments.items()
-            }
+            arguments = {name: MADE.get(name, lambda same: same)(value) for name, value in arguments.items()}
         known = {"act": act, "values": values}[function]
         task = known.using(queue=queue, **options).task(**arguments)
         try:
@@ -474,46 +402,29 @@ class Calls(StepCalls):
         except asyncio.TimeoutError:
             raise Unavailable("the caller's deadline has passed") from None
         if result_timeout_s:
-            await self.client.result(
-                submitted, timeout=timedelta(seconds=result_timeout_s)
-            )
+            await self.client.result(submitted, timeout=timedelta(seconds=result_timeout_s))
         return submitted.uuid
 
-    async def submit_concurrently(
-        self, submits: list[dict[str, Any]]
-    ) -> list[dict[str, Any]]:
+    async def submit_concurrently(self, submits: list[dict[str, Any]]) -> list[dict[str, Any]]:
         return await asyncio.gather(*(self.outcome("submit", each) for each in submits))
 
     async def result(self, uuid: str, timeout_s: float) -> Any:
         return await self.client.result(uuid, timeout=timedelta(seconds=timeout_s))
 
-    async def signal(
-        self,
-        name: str,
-        value: int,
-        uuid: str = "",
-        queue: str = "",
-        unique_key: str = "",
-    ) -> bool:
+    async def signal(self, name: str, value: int, uuid: str = "", queue: str = "", unique_key: str = "") -> bool:
         return await self.client.signal(uuid or (queue, unique_key), name, value)
 
     async def get(self, uuid: str = "", queue: str = "", unique_key: str = "") -> Any:
         return summary(await self.client.get(uuid or (queue, unique_key)))
 
     async def cancel_all(self, everything: bool = False, **wanted: Any) -> int:
-        return await self.client.tasks.cancel(
-            filter_of(**wanted), everything=everything
-        )
+        return await self.client.tasks.cancel(filter_of(**wanted), everything=everything)
 
     async def requeue(self, everything: bool = False, **wanted: Any) -> int:
-        return await self.client.tasks.requeue(
-            filter_of(**wanted), everything=everything
-        )
+        return await self.client.tasks.requeue(filter_of(**wanted), everything=everything)
 
     async def run_now(self, everything: bool = False, **wanted: Any) -> int:
-        return await self.client.tasks.run_now(
-            filter_of(**wanted), everything=everything
-        )
+        return await self.client.tasks.run_now(filter_of(**wanted), everything=everything)
 
     async def rerun(self, uuid: str, arguments: Any = None) -> str:
         return (await self.client.rerun(uuid, arguments)).uuid
@@ -521,15 +432,8 @@ class Calls(StepCalls):
     async def keep_payloads(self, queue: str, value: int) -> None:
         await self.client.queues.set(queue, payload_retention=timedelta(seconds=value))
 
-    async def list(
-        self, order: Any = "uuid", newest_first: bool = False, **wanted: Any
-    ) -> Any:
-        found = self.client.tasks.list(
-            filter_of(**wanted),
-            order=order,
-            newest_first=newest_first,
-            with_payload=True,
-        )
+    async def list(self, order: Any = "uuid", newest_first: bool = False, **wanted: Any) -> Any:
+        found = self.client.tasks.list(filter_of(**wanted), order=order, newest_first=newest_first, with_payload=True)
         return [summary(each.task) async for each in found]
 
     async def in_place(self, function: str, **options: Any) -> dict[str, Any]:
@@ -545,22 +449,11 @@ class Calls(StepCalls):
         try:
             return {"ok": await getattr(self, do)(**arguments)}
         except Exception as error:
-            kind = next(
-                (name for kind, name in KINDS.items() if isinstance(error, kind)),
-                "other",
-            )
-            return {
-                "error": {
-                    "kind": kind,
-                    "message": str(error),
-                    "reason": getattr(error, "reason", ""),
-                }
-            }
+            kind = next((name for kind, name in KINDS.items() if isinstance(error, kind)), "other")
+            return {"error": {"kind": kind, "message": str(error), "reason": getattr(error, "reason", "")}}
 
 
-def listen(
-    works: "queue.Queue[dict[str, Any]]", loop: asyncio.AbstractEventLoop
-) -> None:
+def listen(works: "queue.Queue[dict[str, Any]]", loop: asyncio.AbstractEventLoop) -> None:
     """Reads requests until the test has ended."""
     calls = None
     # Without a buffer: its lock would be held when the interpreter ends.
@@ -598,28 +491,16 @@ def main() -> None:
     declare_cancelable(wanted.get("functions", ()), **options)
     if "batch_size" in wanted:
         app.functions.clear()
-        app.batch(
-            size=wanted["batch_size"], linger=timedelta(seconds=wanted["linger_s"])
-        )(bulk)
+        app.batch(size=wanted["batch_size"], linger=timedelta(seconds=wanted["linger_s"]))(bulk)
     if "stage" in wanted:
         app.functions.clear()
-        app.task(name="staged", queue=wanted["queue"], state=wanted["stage"])(
-            act.function
-        )
+        app.task(name="staged", queue=wanted["queue"], state=wanted["stage"])(act.function)
     for name in wanted.get("hooks", ()):
         setattr(app, name, {"around": around, "on_dead": on_dead}[name])
     sys.modules["contract"] = sys.modules["__main__"]
     command = ["corndogs-worker", "contract:app", "-q", wanted["queue"]]
-    sys.argv = [
-        *command,
-        "-c",
-        str(wanted["concurrency"]),
-        "--grace",
-        str(wanted["grace_s"]),
-    ]
-    sys.argv += [
-        f"{flag}={wanted[name]}" for name, flag in FLAGS.items() if name in wanted
-    ]
+    sys.argv = [*command, "-c", str(wanted["concurrency"]), "--grace", str(wanted["grace_s"])]
+    sys.argv += [f"{flag}={wanted[name]}" for name, flag in FLAGS.items() if name in wanted]
     for name, weight in wanted.get("queue_weights", {}).items():
         sys.argv += ["--queue-weight", f"{name}={weight}"]
     worker()

@@ -22,25 +22,15 @@ def shell(*ports: int) -> Shell:
 
 
 @contextlib.contextmanager
-def failing_node(
-    server: Server, instead: Callable[[], object] | None = None
-) -> Iterator[Shell]:
+def failing_node(server: Server, instead: Callable[[], object] | None = None) -> Iterator[Shell]:
     """Two addresses of a proxy. It disconnects at the first request with the marker: after the server has responded,
     or after running `instead`."""
     has_failed = threading.Event()
 
     def forward(client: socket.socket) -> None:
-        with client, socket.create_connection(
-            ("127.0.0.1", server.port)
-        ) as node, contextlib.suppress(OSError):
-            while data := (source := select.select([client, node], [], [])[0][0]).recv(
-                1 << 16
-            ):
-                if (
-                    source is client
-                    and MARKER.encode() in data
-                    and not has_failed.is_set()
-                ):
+        with client, socket.create_connection(("127.0.0.1", server.port)) as node, contextlib.suppress(OSError):
+            while data := (source := select.select([client, node], [], [])[0][0]).recv(1 << 16):
+                if source is client and MARKER.encode() in data and not has_failed.is_set():
                     has_failed.set()
                     if instead:
                         instead()
@@ -52,9 +42,7 @@ def failing_node(
     def accept() -> None:
         with contextlib.suppress(OSError):
             while True:
-                threading.Thread(
-                    target=forward, args=[listener.accept()[0]], daemon=True
-                ).start()
+                threading.Thread(target=forward, args=[listener.accept()[0]], daemon=True).start()
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
         threading.Thread(target=accept, daemon=True).start()
@@ -110,39 +98,17 @@ def test_interrupted_requeue_skips_tasks_that_are_dead_again(server: Server) -> 
         direct(f"task fail {first} --message {MARKER} --retry-after -1")
 
     with failing_node(server, instead=first_step) as sh:
-        assert "continued on another node" in sh.text(
-            f"task requeue-many --last-error {MARKER}"
-        )
-    assert (direct.listed("--status dead"), direct.listed("--status waiting")) == (
-        [first],
-        [second],
-    )
+        assert "continued on another node" in sh.text(f"task requeue-many --last-error {MARKER}")
+    assert (direct.listed("--status dead"), direct.listed("--status waiting")) == ([first], [second])
 
 
-def test_worker_and_watch_outlive_their_node(
-    cluster: Cluster, server: Server, tmp_path: Path
-) -> None:
+def test_worker_and_watch_outlive_their_node(cluster: Cluster, server: Server, tmp_path: Path) -> None:
     leader = cluster.leader()
     ports = cluster.ports[leader:] + cluster.ports[:leader]
     sh, log = shell(*ports), tmp_path / "log"
-    watch = [
-        "timeout",
-        str(PATIENCE),
-        BINARY,
-        "task",
-        "list",
-        "--status",
-        "completed",
-        "--watch",
-        "--json",
-        *sh.address,
-    ]
-    handler = (
-        f'echo "$CORNDOGS_ADDRESS" >> {log}; kill -9 {cluster.processes[leader].pid}'
-    )
-    with subprocess.Popen(
-        watch, stdout=subprocess.PIPE, text=True, env=environment()
-    ) as watcher:
+    watch = ["timeout", str(PATIENCE), BINARY, "task", "list", "--status", "completed", "--watch", "--json", *sh.address]
+    handler = f'echo "$CORNDOGS_ADDRESS" >> {log}; kill -9 {cluster.processes[leader].pid}'
+    with subprocess.Popen(watch, stdout=subprocess.PIPE, text=True, env=environment()) as watcher:
         assert watcher.stdout and watcher.stdout.readline()
         with running(sh, BINARY, "work", "-q", "mail", "--", "sh", "-c", handler):
             uuid = sh(f"task submit -q mail --wait {PATIENCE}s")["task"]["uuid"]

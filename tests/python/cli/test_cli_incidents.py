@@ -39,20 +39,8 @@ def die(cli, queue, message, *options):
 def outage(cli):
     """Payments fail in two queues, of one cause."""
     for tenant in ["acme", "acme", "ben"]:
-        die(
-            cli,
-            "charges",
-            f"no answer from pay.example within {len(tenant)} s",
-            "--metadata",
-            f"tenant={tenant}",
-        )
-    die(
-        cli,
-        "refunds",
-        "no answer from pay.example within 30 s",
-        "--metadata",
-        "tenant=acme",
-    )
+        die(cli, "charges", f"no answer from pay.example within {len(tenant)} s", "--metadata", f"tenant={tenant}")
+    die(cli, "refunds", "no answer from pay.example within 30 s", "--metadata", "tenant=acme")
     die(cli, "refunds", "the card has expired")
 
 
@@ -61,9 +49,7 @@ def test_what_goes_wrong(cli):
     outage(cli)
     until(lambda: "charges and refunds" in said(cli, "overview"))
     told = said(cli, "overview")
-    assert re.match(
-        r"since \d\d:\d\d( UTC)?: 5 tasks .* in charges and refunds", told
-    ), told
+    assert re.match(r"since \d\d:\d\d( UTC)?: 5 tasks .* in charges and refunds", told), told
     assert f"\n  4: {TIMEOUT}\n" in told
     assert "\nqueues:" in told
 
@@ -75,9 +61,7 @@ def test_causes_over_all_queues(cli):
     assert "tenant acme 3, ben 1" in told
     assert "worker pay-1 4" in told
     by_queue = cli.json("dead", "causes")["causes"]
-    assert [
-        (one["queue"], one["tasks"]) for one in by_queue if one["cause"] == TIMEOUT
-    ] == [("charges", 3), ("refunds", 1)]
+    assert [(one["queue"], one["tasks"]) for one in by_queue if one["cause"] == TIMEOUT] == [("charges", 3), ("refunds", 1)]
 
 
 def test_one_act_is_one_receipt(cli):
@@ -103,42 +87,19 @@ def test_many_tasks_are_one_act(cli):
     for _ in range(3):
         cli.run("submit-tasks", stdin=tasks)
     report = cli.json("update-tasks", "--everything", "-q", "bulk", "--priority", "3")
-    assert (report["matched"], report["changed"], report["next_page_token"]) == (
-        3000,
-        3000,
-        "",
-    )
-    first = cli.json(
-        "cancel-tasks", "--everything", "-q", "bulk", "--max-tasks", "1500"
-    )
+    assert (report["matched"], report["changed"], report["next_page_token"]) == (3000, 3000, "")
+    first = cli.json("cancel-tasks", "--everything", "-q", "bulk", "--max-tasks", "1500")
     assert first["changed"] == 1500
-    rest = cli.json(
-        "cancel-tasks",
-        "--everything",
-        "-q",
-        "bulk",
-        "--page-token",
-        first["next_page_token"],
-        "--idempotency-key",
-        "rest",
-    )
+    rest = cli.json("cancel-tasks", "--everything", "-q", "bulk", "--page-token", first["next_page_token"], "--idempotency-key", "rest")
     assert rest["changed"] == 1500
     trail = cli.json("audit")["records"]
-    assert [
-        one["changed"] for one in trail if one["call"] in ("UpdateTasks", "CancelTasks")
-    ] == [1500, 1500, 3000]
+    assert [one["changed"] for one in trail if one["call"] in ("UpdateTasks", "CancelTasks")] == [1500, 1500, 3000]
 
 
 def test_unknown_names_fail_and_similar_ones_are_offered(cli):
     cli.run("submit-task", "-q", "mail")
     meant = b"corndogs: queue mial not found: did you mean mail?\n"
-    for look in [
-        ["queue", "get"],
-        ["figures", "-q"],
-        ["workers", "-q"],
-        ["history", "-q"],
-        ["overview"],
-    ]:
+    for look in [["queue", "get"], ["figures", "-q"], ["workers", "-q"], ["history", "-q"], ["overview"]]:
         ran = cli.run(*look, "mial", code=FAILED)
         assert (ran.stdout, ran.stderr) == (b"", meant), look
         cli.run(*look, "mail")
@@ -150,20 +111,12 @@ def test_unknown_names_fail_and_similar_ones_are_offered(cli):
     cli.run("queue", "get", "later")
     cli.run("complete-task", cli.task("next-task", "-q", "mail")["uuid"])
     cli.run("queue", "get", "mail")
-    assert (
-        b"did you mean mail?"
-        in cli.run("queue", "set", "mial", "--max-in-flight", "3").stderr
-    )
+    assert b"did you mean mail?" in cli.run("queue", "set", "mial", "--max-in-flight", "3").stderr
 
     cli.run("limit", "set", "openai", "-q", "mail", "--amount", "3")
-    assert (
-        b"did you mean openai?" in cli.run("limit", "get", "opneai", code=FAILED).stderr
-    )
+    assert b"did you mean openai?" in cli.run("limit", "get", "opneai", code=FAILED).stderr
     cli.run("schedule", "put", "nightly", "--cron", "@daily", "-q", "mail")
-    assert (
-        b"did you mean nightly?"
-        in cli.run("schedule", "get", "nigthly", code=FAILED).stderr
-    )
+    assert b"did you mean nightly?" in cli.run("schedule", "get", "nigthly", code=FAILED).stderr
 
 
 def test_runs(cli):
@@ -176,9 +129,7 @@ def test_runs(cli):
 
 def test_a_deployment_is_marked(cli):
     command = [BINARY, "mark", "shop 2.4.1", *cli.address]
-    ran = subprocess.run(
-        command, capture_output=True, env=environment(), check=True, timeout=PATIENCE
-    )
+    ran = subprocess.run(command, capture_output=True, env=environment(), check=True, timeout=PATIENCE)
     assert (ran.stdout, ran.stderr) == (b"", b"")
     until(lambda: "mark: shop 2.4.1" in said(cli, "history"))
     assert "shop 2.4.1" in said(cli, "audit")
@@ -190,28 +141,14 @@ def test_a_watch_outlives_the_server(start):
     server = start()
     cli = Cli(server.port)
     command = [BINARY, "overview", "--watch", *cli.address]
-    watch = subprocess.Popen(
-        command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment()
-    )
+    watch = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment())
     try:
         watch.stdout.readline()
         server.process.kill()
         server.process.wait()
         assert b"no response since" in watch.stderr.readline()
-        server.process = subprocess.Popen(
-            [*server.process.args], stderr=subprocess.DEVNULL, env=environment()
-        )
-        until(
-            lambda: (
-                subprocess.run(
-                    [BINARY, "get-queues", *cli.address],
-                    capture_output=True,
-                    env=environment(),
-                    check=False,
-                ).returncode
-                == 0
-            )
-        )
+        server.process = subprocess.Popen([*server.process.args], stderr=subprocess.DEVNULL, env=environment())
+        until(lambda: subprocess.run([BINARY, "get-queues", *cli.address], capture_output=True, env=environment(), check=False).returncode == 0)
         cli.run("submit-task", "-q", "after-the-restart")
         while b"after-the-restart" not in watch.stdout.readline():
             pass
@@ -224,12 +161,7 @@ def test_a_terminal_is_drawn_over(cli):
     """Nothing is cleared before it is drawn: that would flicker."""
     terminal, end = pty.openpty()
     subprocess.run(["stty", "rows", "20", "cols", "60"], stdin=end, check=True)
-    watch = subprocess.Popen(
-        [BINARY, "overview", "--watch", *cli.address],
-        stdout=end,
-        stderr=end,
-        env=environment(),
-    )
+    watch = subprocess.Popen([BINARY, "overview", "--watch", *cli.address], stdout=end, stderr=end, env=environment())
     os.close(end)
     drawn = b""
     try:
@@ -242,6 +174,4 @@ def test_a_terminal_is_drawn_over(cli):
     frame = drawn.split(b"\x1b[H")[1]
     assert b"2 s until Ctrl-C" in frame
     assert b"\x1b[2J" not in drawn
-    assert all(
-        len(re.sub(rb"\x1b\[\w", b"", line)) <= 60 for line in frame.split(b"\r\n")
-    )
+    assert all(len(re.sub(rb"\x1b\[\w", b"", line)) <= 60 for line in frame.split(b"\r\n"))

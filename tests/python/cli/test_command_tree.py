@@ -17,18 +17,8 @@ JOIN = "01900000-0000-7000-8000-000000000002"
 
 # Each released command, its documented spelling, its arguments and its exit code. Independent of the table in the source.
 SCRIPT = [
-    (
-        "submit-task",
-        "task submit",
-        f"-q mail --uuid {TASK} --run night --payload hello",
-        0,
-    ),
-    (
-        "submit-task",
-        "task submit",
-        f"-q sums --uuid {JOIN} --after {TASK} --run night",
-        0,
-    ),
+    ("submit-task", "task submit", f"-q mail --uuid {TASK} --run night --payload hello", 0),
+    ("submit-task", "task submit", f"-q sums --uuid {JOIN} --after {TASK} --run night", 0),
     ("submit-task", "task submit", "--priority high", USAGE),
     ("get-task", "task get", TASK, 0),
     ("get-parts", "task parts", JOIN, 0),
@@ -76,25 +66,14 @@ def cli(server):
 
 def run(server, words, stdin=b""):
     command = [BINARY, *words.split(), "--address", f"127.0.0.1:{server.port}"]
-    return subprocess.run(
-        command,
-        input=stdin,
-        capture_output=True,
-        timeout=PATIENCE,
-        env=environment(),
-        check=False,
-    )
+    return subprocess.run(command, input=stdin, capture_output=True, timeout=PATIENCE, env=environment(), check=False)
 
 
 def fields(value):
     """The names of all fields, without the values, which include times and random ids."""
     if isinstance(value, dict):
         return {name: fields(inner) for name, inner in value.items()}
-    return (
-        [fields(inner) for inner in value[:1]]
-        if isinstance(value, list)
-        else type(value).__name__
-    )
+    return [fields(inner) for inner in value[:1]] if isinstance(value, list) else type(value).__name__
 
 
 def test_released_and_documented_spellings_behave_alike(server, tmp_path):
@@ -106,13 +85,8 @@ def test_released_and_documented_spellings_behave_alike(server, tmp_path):
             old = run(server, f"{released} {arguments} --format json", stdin)
             new = run(other, f"{documented} {arguments} -o json", stdin)
             assert (old.returncode, new.returncode) == (code, code), (old, new)
-            if released not in (
-                "figures",
-                "workers",
-            ):  # Statistics are collected asynchronously.
-                assert fields(json.loads(old.stdout or "null")) == fields(
-                    json.loads(new.stdout or "null")
-                ), released
+            if released not in ("figures", "workers"):  # Statistics are collected asynchronously.
+                assert fields(json.loads(old.stdout or "null")) == fields(json.loads(new.stdout or "null")), released
             assert run(server, f"{released} --help").returncode == 0
     finally:
         other.stop()
@@ -131,54 +105,26 @@ def dead_task(cli):
 
 def test_task_requeue_makes_one_dead_or_delayed_task_claimable(cli):
     dead, other = dead_task(cli), dead_task(cli)
-    delayed = submit(
-        cli, "--delay", "1h", "--state", "new", "--auto-target-state", "busy"
-    )
+    delayed = submit(cli, "--delay", "1h", "--state", "new", "--auto-target-state", "busy")
     assert cli.task("task", "retry", dead)["current_state"] == "submitted"
     assert cli.task("task", "get", other)["current_state"] == "dead"
     cli.run("task", "requeue", delayed)
-    assert (
-        cli.task("task", "claim", "-q", "mail", "--state", "new")["current_state"]
-        == "busy"
-    )
+    assert cli.task("task", "claim", "-q", "mail", "--state", "new")["current_state"] == "busy"
 
-    assert (
-        b"--include-in-flight"
-        in cli.run("task", "requeue", delayed, code=FAILED).stderr
-    )
-    assert (
-        cli.task("task", "requeue", delayed, "--include-in-flight")["current_state"]
-        == "new"
-    )
+    assert b"--include-in-flight" in cli.run("task", "requeue", delayed, code=FAILED).stderr
+    assert cli.task("task", "requeue", delayed, "--include-in-flight")["current_state"] == "new"
     cli.run("task", "cancel", delayed)
-    assert (
-        b"the task is canceled"
-        in cli.run("task", "requeue", delayed, code=FAILED).stderr
-    )
+    assert b"the task is canceled" in cli.run("task", "requeue", delayed, code=FAILED).stderr
     assert b"no task has" in cli.run("task", "requeue", TASK, code=FAILED).stderr
     assert b"uuid" in cli.run("task", "requeue", "", code=FAILED).stderr
     assert cli.task("task", "get", other)["current_state"] == "dead"
 
 
 def test_delays_and_retries_are_counted_as_in_other_job_queues(cli):
-    task = cli.task(
-        "task",
-        "submit",
-        "--countdown",
-        "60",
-        "--max-retries",
-        "2",
-        "--backoff",
-        "exponential",
-    )
+    task = cli.task("task", "submit", "--countdown", "60", "--max-retries", "2", "--backoff", "exponential")
     assert 30 < (task["not_before"] - task["submit_time"]) / 1e9 <= 60
     assert (task["max_attempts"], task["retry_backoff"]["initial"]) == (3, 1)
-    assert (
-        cli.json("queue", "set", "mail", "--retries", "0")["settings"][
-            "default_max_attempts"
-        ]
-        == 1
-    )
+    assert cli.json("queue", "set", "mail", "--retries", "0")["settings"]["default_max_attempts"] == 1
 
 
 def test_dead_tasks_are_selected_by_age_and_number(cli):
@@ -187,15 +133,9 @@ def test_dead_tasks_are_selected_by_age_and_number(cli):
     assert [json.loads(line)["task"]["uuid"] for line in lines] == [first, second]
     cli.run("dead", "purge", "--older-than", "0", code=USAGE)
     cli.run("dead", "purge", "-q", "", "--older-than", "0s", code=USAGE)
-    assert (
-        b"is not dead"
-        in cli.run("dead", "retry", submit(cli, "--delay", "1h"), code=FAILED).stderr
-    )
+    assert b"is not dead" in cli.run("dead", "retry", submit(cli, "--delay", "1h"), code=FAILED).stderr
     assert cli.json("dead", "purge", "--older-than", "1h")["changed"] == 0
-    assert (
-        cli.json("queue", "purge", "mail", "--older-than", "1h", "--yes")["changed"]
-        == 0
-    )
+    assert cli.json("queue", "purge", "mail", "--older-than", "1h", "--yes")["changed"] == 0
     cutoff = str(cli.task("task", "get", second)["update_time"])
     assert cli.json("dead", "purge", "--older-than", cutoff)["changed"] == 1
     assert cli.json("dead", "retry", "-q", "mail", "--all")["changed"] == 2
@@ -203,15 +143,10 @@ def test_dead_tasks_are_selected_by_age_and_number(cli):
 
 def test_common_state_names_are_translated_only_for_listing_and_only_if_unused(cli):
     def listed(*options):
-        return [
-            one["task"]["uuid"] for one in cli.json("task", "list", *options)["tasks"]
-        ]
+        return [one["task"]["uuid"] for one in cli.json("task", "list", *options)["tasks"]]
 
     dead, delayed, waiting = dead_task(cli), submit(cli, "--delay", "1h"), submit(cli)
-    assert (listed("--state", "failed"), listed("--state", "scheduled")) == (
-        [dead],
-        [delayed],
-    )
+    assert (listed("--state", "failed"), listed("--state", "scheduled")) == ([dead], [delayed])
     assert listed("--state", "waiting") == [waiting]
     cli.run("task", "claim", "-q", "mail")
     assert listed("--state", "active") == [waiting]
@@ -220,35 +155,21 @@ def test_common_state_names_are_translated_only_for_listing_and_only_if_unused(c
 
     assert listed("--current-state", "failed") == []
     assert cli.json("task", "cancel-many", "--state", "failed")["changed"] == 0
-    assert (
-        b"states in use: dead, submitted"
-        in cli.run("task", "list", "--state", "x", "-o", "json").stderr
-    )
+    assert b"states in use: dead, submitted" in cli.run("task", "list", "--state", "x", "-o", "json").stderr
     own = submit(cli, "--state", "failed")
     assert listed("--state", "failed") == [own]
 
 
 def test_queue_list_merges_queues_with_tasks_and_with_settings_across_pages(cli):
     names = [f"q{number:03}" for number in range(250)]
-    cli.run(
-        "task",
-        "submit-many",
-        stdin="".join(f'{{"queue": "{name}"}}\n' for name in names).encode(),
-    )
+    cli.run("task", "submit-many", stdin="".join(f'{{"queue": "{name}"}}\n' for name in names).encode())
     dead_task(cli)
     cli.run("queue", "set", "q100-idle", "--concurrency", "5")
     listed = {queue["queue"]: queue for queue in cli.json("queue", "ls")["queues"]}
     assert list(listed) == sorted([*names, "mail", "q100-idle"])
-    assert (
-        listed["q249"]["waiting"],
-        listed["mail"]["dead"],
-        listed["q100-idle"]["max_in_flight"],
-    ) == (1, 1, 5)
+    assert (listed["q249"]["waiting"], listed["mail"]["dead"], listed["q100-idle"]["max_in_flight"]) == (1, 1, 5)
     page = cli.json("queue", "list", "--after", "q099", "--limit", "2")
-    assert ([queue["queue"] for queue in page["queues"]], page["more"]) == (
-        ["q100", "q100-idle"],
-        True,
-    )
+    assert ([queue["queue"] for queue in page["queues"]], page["more"]) == (["q100", "q100-idle"], True)
     assert not cli.json("queue", "list", "--after", "q247", "--limit", "2")["more"]
     assert cli.json("queue", "describe", "mail")["dead"] == 1
 
@@ -261,9 +182,7 @@ def test_each_rate_limit_replaces_the_previous_one(start, is_atomic):
     def set_rate(rate):
         cli.run("queue", "set", "mail", "--rate-limit", rate)
         queue = cli.json("queue", "get", "mail")
-        return queue["settings"]["max_claims_per_s"], [
-            (one["amount"], one["per"]) for one in queue["limits"]
-        ]
+        return queue["settings"]["max_claims_per_s"], [(one["amount"], one["per"]) for one in queue["limits"]]
 
     for _ in range(5):
         submit(cli)
@@ -271,38 +190,16 @@ def test_each_rate_limit_replaces_the_previous_one(start, is_atomic):
     assert set_rate("100/min") == (0, [(100, 60)])
     assert set_rate("3/h") == (0, [(3, 3600)])
     assert set_rate("2/h") == (0, [(2, 3600)])
-    assert (
-        len(cli.json("task", "claim-many", "-q", "mail", "--max-tasks", "5")["tasks"])
-        == 2
-    )
+    assert len(cli.json("task", "claim-many", "-q", "mail", "--max-tasks", "5")["tasks"]) == 2
     assert set_rate("5/s") == (5, [(5, 1)] if is_atomic else [])
     assert set_rate("1/d") == (0, [(1, 86400)])
     cli.run("queue", "set", "mail", "--rate-limit", "1/400d", code=FAILED)
-    cli.run(
-        "queue",
-        "set",
-        "mail",
-        "--rate-limit",
-        "9/min",
-        "--max-in-flight=-1",
-        code=FAILED,
-    )
+    cli.run("queue", "set", "mail", "--rate-limit", "9/min", "--max-in-flight=-1", code=FAILED)
     if not is_atomic:
         cli.run("limit", "pause", "mail-rate-limit", "--for", "1h")
-        assert (
-            b"is paused"
-            in cli.run(
-                "queue", "set", "mail", "--rate-limit", "9/min", code=FAILED
-            ).stderr
-        )
-    assert cli.json("queue", "list")["queues"][0]["rate_limit"] == {
-        "amount": 1,
-        "per": 86400,
-    }
-    assert [
-        (one["amount"], one["per"])
-        for one in cli.json("queue", "get", "mail")["limits"]
-    ] == [(1, 86400)]
+        assert b"is paused" in cli.run("queue", "set", "mail", "--rate-limit", "9/min", code=FAILED).stderr
+    assert cli.json("queue", "list")["queues"][0]["rate_limit"] == {"amount": 1, "per": 86400}
+    assert [(one["amount"], one["per"]) for one in cli.json("queue", "get", "mail")["limits"]] == [(1, 86400)]
     assert set_rate("0") == (0, [])
 
 
@@ -312,13 +209,7 @@ def at_terminal(cli, answer, *words):
     os.write(ours, answer)
     command = [BINARY, *words, *cli.address]
     ran = subprocess.run(
-        command,
-        stdin=theirs,
-        stderr=theirs,
-        stdout=subprocess.PIPE,
-        env=environment(),
-        timeout=PATIENCE,
-        check=False,
+        command, stdin=theirs, stderr=theirs, stdout=subprocess.PIPE, env=environment(), timeout=PATIENCE, check=False
     )
     os.write(theirs, b"END")
     shown = b""
@@ -329,36 +220,25 @@ def at_terminal(cli, answer, *words):
     return ran.returncode, shown.decode()
 
 
-@pytest.mark.parametrize(
-    "words",
-    ["queue purge mail", "task cancel-many -q mail --everything", "runs cancel night"],
-)
+@pytest.mark.parametrize("words", ["queue purge mail", "task cancel-many -q mail --everything", "runs cancel night"])
 def test_destructive_commands_show_the_count_and_ask_at_a_terminal(cli, words):
     uuids = [submit(cli, "--run", "night") for _ in range(2)]
     for answer in [b"\n", b"no\n", b"\x04"]:
         code, shown = at_terminal(cli, answer, *words.split())
-        assert code == FAILED and re.search(
-            r"Cancel .*2 tasks.*\? \[y/N\] .*nothing was done", shown
-        ), shown
+        assert code == FAILED and re.search(r"Cancel .*2 tasks.*\? \[y/N\] .*nothing was done", shown), shown
     assert cli.json("queue", "counts")["total_task_count"] == 2
     assert at_terminal(cli, b"y\n", *words.split())[0] == 0
     ended = run_json(cli, "task", "get", uuids[1], "--wait", "30s")
     assert ended["task"]["current_state"] == "canceled"
 
 
-@pytest.mark.parametrize(
-    "words", ["dead purge --all", "queue set mail --dead-retention 1"]
-)
+@pytest.mark.parametrize("words", ["dead purge --all", "queue set mail --dead-retention 1"])
 def test_surprising_deletions_ask_only_at_a_terminal(cli, words):
     uuid = submit(cli)
     cli.run("task", "claim", "-q", "mail")
     cli.run("task", "fail", uuid, "--retry-after", "-1")
     # A retention asks only if it deletes something.
-    until(
-        lambda: cli.json("task", "list", "--status", "dead", "--older-than", "1s").get(
-            "tasks"
-        )
-    )
+    until(lambda: cli.json("task", "list", "--status", "dead", "--older-than", "1s").get("tasks"))
     code, shown = at_terminal(cli, b"n\n", *words.split())
     assert code == FAILED and "nothing was done" in shown, shown
     assert cli.json("overview")["dead"] == 1
@@ -377,30 +257,17 @@ def test_surprising_deletions_ask_only_at_a_terminal(cli, words):
 )
 def test_misspelled_name_gets_a_hint(cli, words, hint):
     submit(cli, "--function", "shop.tasks.send_mail")
-    ran = subprocess.run(
-        [BINARY, *words.split(), *cli.address],
-        capture_output=True,
-        text=True,
-        env=environment(),
-        check=True,
-    )
+    ran = subprocess.run([BINARY, *words.split(), *cli.address], capture_output=True, text=True, env=environment(), check=True)
     assert re.search(f"did you mean .?{hint}", ran.stderr), ran
 
 
 def run_json(cli, *words):
     """The output of a command, whatever its exit code."""
     command = [BINARY, *words, *cli.address, "-o", "json"]
-    return json.loads(
-        subprocess.run(
-            command, capture_output=True, env=environment(), check=False
-        ).stdout
-    )
+    return json.loads(subprocess.run(command, capture_output=True, env=environment(), check=False).stdout)
 
 
-@pytest.mark.parametrize(
-    "words",
-    ["cancel-tasks -q mail --everything", "cancel-run night", "dead purge -q mail"],
-)
+@pytest.mark.parametrize("words", ["cancel-tasks -q mail --everything", "cancel-run night", "dead purge -q mail"])
 def test_released_commands_never_ask(cli, words):
     submit(cli, "--run", "night")
     code, shown = at_terminal(cli, b"n\n", *words.split())
@@ -412,21 +279,10 @@ def test_queue_purge_needs_yes_without_a_terminal_and_spares_other_tasks(cli):
     in_flight, _, _ = submit(cli), submit(cli), submit(cli, "--delay", "1h")
     cli.run("task", "claim", "-q", "mail")
     cli.run("task", "submit", "-q", "mail-2")
-    assert (
-        b"would cancel 3 tasks"
-        in cli.run("queue", "purge", "mail", stdin=b"y\n", code=USAGE).stderr
-    )
-    assert (
-        b"--retention"
-        in cli.run(
-            "queue", "purge", "mail", "--state", "completed", "-y", code=USAGE
-        ).stderr
-    )
+    assert b"would cancel 3 tasks" in cli.run("queue", "purge", "mail", stdin=b"y\n", code=USAGE).stderr
+    assert b"--retention" in cli.run("queue", "purge", "mail", "--state", "completed", "-y", code=USAGE).stderr
     cli.run("queue", "purge", "", "--yes", code=USAGE)
-    assert (
-        b"did you mean mail"
-        in cli.run("queue", "purge", "mial", "--yes", code=FAILED).stderr
-    )
+    assert b"did you mean mail" in cli.run("queue", "purge", "mial", "--yes", code=FAILED).stderr
     assert cli.json("queue", "purge", "mail", "--yes")["changed"] == 3
     assert cli.json("queue", "counts")["queue_counts"] == {"mail": 1, "mail-2": 1}
     assert cli.task("task", "get", in_flight)["current_state"] == "submitted-working"
@@ -454,39 +310,19 @@ SCHEDULE = {
 
 def test_schedule_update_pause_and_resume_change_only_what_is_named(cli):
     def definition(verb, name, options):
-        schedule = cli.json(
-            "schedule", verb, name, *(word for pair in options.items() for word in pair)
-        )["schedule"]
-        return {
-            key: schedule[key]
-            for key in ["cron", "time_zone", "paused", "missed", "task"]
-        }
+        schedule = cli.json("schedule", verb, name, *(word for pair in options.items() for word in pair))["schedule"]
+        return {key: schedule[key] for key in ["cron", "time_zone", "paused", "missed", "task"]}
 
     options = {flag: first for flag, (first, _) in SCHEDULE.items()}
     created = definition("create", "nightly", options)
     assert base64.b64decode(created["task"]["payload"]) == b"daily"
-    assert (
-        b"already exists"
-        in cli.run(
-            "schedule", "create", "nightly", "--cron", "@daily", code=FAILED
-        ).stderr
-    )
+    assert b"already exists" in cli.run("schedule", "create", "nightly", "--cron", "@daily", code=FAILED).stderr
     assert definition("pause", "nightly", {}) == {**created, "paused": True}
     assert definition("resume", "nightly", {}) == created
     for flag, (_, second) in SCHEDULE.items():
         options[flag] = second
-        assert definition("update", "nightly", {flag: second}) == definition(
-            "set", "expected", options
-        ), flag
+        assert definition("update", "nightly", {flag: second}) == definition("set", "expected", options), flag
     cli.run("schedule", "update", "nightly", "--auto-target-state", "busy")
-    assert (
-        definition("update", "nightly", {"--state": "fresh"})["task"][
-            "auto_target_state"
-        ]
-        == "busy"
-    )
+    assert definition("update", "nightly", {"--state": "fresh"})["task"]["auto_target_state"] == "busy"
     for verb in ["pause", "resume", "update"]:
-        assert (
-            b"did you mean nightly"
-            in cli.run("schedule", verb, "nihgtly", code=FAILED).stderr
-        )
+        assert b"did you mean nightly" in cli.run("schedule", verb, "nihgtly", code=FAILED).stderr

@@ -32,11 +32,7 @@ class Shop(Node):
         return pages[-1]
 
     def annotate(self, text):
-        subprocess.run(
-            [BINARY, "stats", "annotate", text, *self.address],
-            env=environment(),
-            check=True,
-        )
+        subprocess.run([BINARY, "stats", "annotate", text, *self.address], env=environment(), check=True)
 
     def next_minute(self):
         self.clock.advance(61 - self.clock.now() % 60)
@@ -45,10 +41,7 @@ class Shop(Node):
         """Submits tasks and runs them concurrently."""
         self.submit(queue, count, metadata=metadata, maxAttempts=attempts, priority=1)
         claim = {"queue": queue, "worker": "w1", "overrideTimeout": 10**6}
-        tasks = [
-            {"uuid": task["uuid"]}
-            for task in self.call("GetNextTasks", next=claim, maxTasks=count)["tasks"]
-        ]
+        tasks = [{"uuid": task["uuid"]} for task in self.call("GetNextTasks", next=claim, maxTasks=count)["tasks"]]
         if seconds:
             self.clock.advance(seconds)
         if error:
@@ -58,10 +51,7 @@ class Shop(Node):
             self.call("CompleteTasks", tasks=tasks)
 
     def functions(self, **request):
-        return {
-            one["function"]: one
-            for one in self.call("GetFunctions", **request).get("functions", [])
-        }
+        return {one["function"]: one for one in self.call("GetFunctions", **request).get("functions", [])}
 
 
 @pytest.fixture
@@ -77,9 +67,7 @@ def test_slowdown_that_the_queues_median_hides_is_reported_until_it_ends(shop):
         shop.annotate(f"deploy {seconds}")
         shop.work(6, 130, function="charge")
         shop.work(5, seconds, function="render")
-    assert shop.incidents()["slower"]["text"].startswith(
-        "render in shop has become slower: its run time rose from"
-    )
+    assert shop.incidents()["slower"]["text"].startswith("render in shop has become slower: its run time rose from")
     charge, render = shop.functions().values()
     assert "recentP50Us" not in charge
     assert int(render["recentP50Us"]) > 3 * int(render["earlierP50Us"]) > 0
@@ -87,9 +75,7 @@ def test_slowdown_that_the_queues_median_hides_is_reported_until_it_ends(shop):
     assert shop.call("GetFunctions", maxFunctions=1)["hasMore"]
 
     history = shop.call("GetHistory", function="render", since=since)
-    assert [step["events"] for step in history["steps"] if "workedP99Us" in step] == [
-        {"completed": "5"}
-    ] * 2
+    assert [step["events"] for step in history["steps"] if "workedP99Us" in step] == [{"completed": "5"}] * 2
     assert [mark["text"] for mark in history["marks"]] == ["deploy 10", "deploy 120"]
     with pytest.raises(urllib.error.HTTPError, match="400"):
         shop.call("GetHistory", function="render", currentState="submitted")
@@ -106,12 +92,7 @@ def test_run_time_includes_failures_and_one_outlier_does_not_move_the_median(sho
     shop.work(1, 25 * 3600, "timeout", function="sync")
     sync = shop.functions(since=since)["sync"]
     assert sync["events"] == {"completed": "9", "failed": "1", "dead": "1"}
-    assert (
-        int(sync["runTime"]["p50Us"])
-        < 300e6
-        < 24 * 3600e6
-        < int(sync["runTime"]["maxUs"])
-    )
+    assert int(sync["runTime"]["p50Us"]) < 300e6 < 24 * 3600e6 < int(sync["runTime"]["maxUs"])
 
 
 def test_recovery_from_quick_failures_is_no_slowdown(shop):
@@ -132,9 +113,7 @@ def test_task_is_hung_by_its_functions_run_time_and_only_without_progress(shop):
         shop.clock.advance(600)
         shop.call("ExtendTask", uuid=uuid, progress={"done": done})
         assert ("hung" in shop.incidents()) == is_hung
-    assert re.search(
-        "held 1 task .*; export usually takes", shop.incidents()["hung"]["text"]
-    )
+    assert re.search("held 1 task .*; export usually takes", shop.incidents()["hung"]["text"])
     shop.call("SaveStep", uuid=uuid, attempt=1, name="page")
     assert not shop.incidents()
 
@@ -150,10 +129,7 @@ def test_label_whose_tasks_keep_failing_is_an_incident_until_they_succeed(shop, 
             shop.call("FailTask", uuid=task["uuid"], message="bad gateway")
         shop.clock.advance(10)
     [text] = [one["text"] for one in shop.incidents().values()]
-    assert (
-        text.startswith("2 tasks keep failing in shop: “bad gateway”")
-        and f"{key} broken" in text
-    )
+    assert text.startswith("2 tasks keep failing in shop: “bad gateway”") and f"{key} broken" in text
     shop.complete("shop", 2)
     assert not shop.incidents()
 
@@ -177,36 +153,18 @@ def test_failures_are_resolved_by_a_success_and_not_by_silence(shop, others):
     assert incident["text"].endswith("no success since")
     shop.work(1, function="render")
     [incident] = shop.json("overview")["incidents"]
-    assert (
-        incident["until"] > 0
-        and incident["tasks"] == 12
-        and "program" not in incident["text"]
-    )
+    assert incident["until"] > 0 and incident["tasks"] == 12 and "program" not in incident["text"]
 
 
 def test_trend_under_a_limit_omits_retrying_tasks(shop):
-    shop.run(
-        "limit",
-        "set",
-        "each",
-        "-q",
-        "shop",
-        "--by",
-        "customer",
-        "--amount",
-        "4",
-        "--per",
-        "10s",
-    )
+    shop.run("limit", "set", "each", "-q", "shop", "--by", "customer", "--amount", "4", "--per", "10s")
     shop.submit("shop", 100, metadata={"customer": "large"})
     for _ in range(4):
         shop.next_minute()
         for customer in ["a", "b"]:
             shop.work(4, error="bad gateway", attempts=9, customer=customer)
         shop.complete("shop", 4)
-    assert shop.json("overview")["queues"][0]["trend"]["text"].startswith(
-        "shrinking by 4 a minute"
-    )
+    assert shop.json("overview")["queues"][0]["trend"]["text"].startswith("shrinking by 4 a minute")
 
 
 def test_new_worker_is_listed_after_the_annotation_that_preceded_it(shop):
@@ -215,10 +173,7 @@ def test_new_worker_is_listed_after_the_annotation_that_preceded_it(shop):
     shop.annotate("deploy")
     shop.submit("shop")
     shop.claim("shop", "w2")
-    assert [mark["text"] for mark in shop.call("GetHistory")["marks"]] == [
-        "deploy",
-        "new worker w2",
-    ]
+    assert [mark["text"] for mark in shop.call("GetHistory")["marks"]] == ["deploy", "new worker w2"]
 
 
 @pytest.mark.parametrize(
@@ -239,44 +194,23 @@ def test_saving_an_unchanged_setting_adds_no_annotation(shop, command):
         shop.run(*command.split())
         # The audit log is written in order.
         shop.annotate("next")
-        until(
-            lambda: (
-                sum(
-                    mark["text"] == "next"
-                    for mark in shop.call("GetHistory").get("marks", [])
-                )
-                > len(counts)
-            )
-        )
-        counts.append(
-            sum(mark["text"] != "next" for mark in shop.call("GetHistory")["marks"])
-        )
+        until(lambda: sum(mark["text"] == "next" for mark in shop.call("GetHistory").get("marks", [])) > len(counts))
+        counts.append(sum(mark["text"] != "next" for mark in shop.call("GetHistory")["marks"]))
     assert 0 < counts[0] == counts[1]
 
 
 def test_metrics_cover_a_bounded_number_of_established_functions(shop):
     for expected in [0, 100]:
         shop.clock.advance(600)
-        shop.call(
-            "SubmitTasks",
-            tasks=[
-                {"queue": "shop", "metadata": {"function": f'f"{at}'}}
-                for at in range(150)
-            ],
-        )
+        shop.call("SubmitTasks", tasks=[{"queue": "shop", "metadata": {"function": f'f"{at}'}} for at in range(150)])
         shop.complete("shop", 150)
         shop.next_minute()
         text = shop.metrics()
         assert text.count("corndogs_function_run_seconds{") == 2 * expected
-    assert (
-        'corndogs_function_recent_events{queue="shop",function="f\\"0",event="completed"} 1'
-        in text
-    )
+    assert 'corndogs_function_recent_events{queue="shop",function="f\\"0",event="completed"} 1' in text
 
 
-def test_functions_and_their_incidents_cover_only_the_callers_queues(
-    start, clock, tmp_path
-):
+def test_functions_and_their_incidents_cover_only_the_callers_queues(start, clock, tmp_path):
     (tmp_path / "access").write_text(
         '[anybody]\nmay = [{ roles = ["submit", "work"], queues = ["*"] }]\n'
         + "".join(
@@ -285,11 +219,7 @@ def test_functions_and_their_incidents_cover_only_the_callers_queues(
             for name in ["shop", "mail"]
         )
     )
-    shop = Shop(
-        start("--access", str(tmp_path / "access"), clock=clock),
-        clock,
-        {"authorization": "Bearer shop"},
-    )
+    shop = Shop(start("--access", str(tmp_path / "access"), clock=clock), clock, {"authorization": "Bearer shop"})
     for seconds in [0, 120]:
         shop.work(20, seconds, function="render")
         shop.work(3, error="no vat", customer="acme")
@@ -298,10 +228,7 @@ def test_functions_and_their_incidents_cover_only_the_callers_queues(
         for word, response in [
             ("render", shop.call("GetFunctions", token)),
             ("completed", shop.call("GetHistory", token, function="render")),
-            *(
-                (word, shop.call("GetOverview", token, withIncidents=True))
-                for word in ["render", "acme"]
-            ),
+            *((word, shop.call("GetOverview", token, withIncidents=True)) for word in ["render", "acme"]),
         ]:
             assert (word in json.dumps(response)) == (name == "shop")
     with pytest.raises(urllib.error.HTTPError, match="403"):

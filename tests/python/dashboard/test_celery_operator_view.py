@@ -30,58 +30,33 @@ def shop(start):
 def envelope(args=(4711,), is_compressed=False, **fields) -> str:
     kwargs = {"token": "s3cr3t", "name": "Müller"}
     body = json.dumps([args, kwargs, EMBED])
-    headers, properties = (
-        {"task": "sync", "origin": "gen7896@web", "kwargsrepr": repr(kwargs)},
-        {},
-    )
+    headers, properties = ({"task": "sync", "origin": "gen7896@web", "kwargsrepr": repr(kwargs)}, {})
     if is_compressed:
         body = base64.b64encode(zlib.compress(body.encode())).decode()
-        headers["compression"], properties["body_encoding"] = (
-            "application/x-gzip",
-            "base64",
-        )
+        headers["compression"], properties["body_encoding"] = ("application/x-gzip", "base64")
     return json.dumps(
-        {
-            "body": body,
-            "content-type": "application/json",
-            "headers": headers,
-            "properties": properties,
-            **fields,
-        }
+        {"body": body, "content-type": "application/json", "headers": headers, "properties": properties, **fields}
     )
 
 
 def submit(server, payload="", celery_id="", **fields) -> tuple[str, str]:
     """Returns the uuid and the Celery id."""
     metadata = {"function": "sync", "celery_id": celery_id or str(uuid4())}
-    request = {
-        "queue": QUEUE,
-        "payload": encode(payload or envelope()),
-        "metadata": metadata,
-        **fields,
-    }
+    request = {"queue": QUEUE, "payload": encode(payload or envelope()), "metadata": metadata, **fields}
     return call(server, "SubmitTask", request)["task"]["uuid"], metadata["celery_id"]
 
 
 def run(server, *words, code=0) -> str:
     command = [BINARY, *words, "--address", f"127.0.0.1:{server.port}"]
     done = subprocess.run(
-        command,
-        env=environment(),
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
+        command, env=environment(), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60, check=False
     )
     assert done.returncode == code, done.stderr
     return done.stdout + done.stderr
 
 
 def stored(server, uuid) -> dict:
-    return json.loads(
-        base64.b64decode(call(server, "GetTask", {"uuid": uuid})["task"]["payload"])
-    )
+    return json.loads(base64.b64decode(call(server, "GetTask", {"uuid": uuid})["task"]["payload"]))
 
 
 def store_result(server, celery_id, result) -> None:
@@ -90,19 +65,11 @@ def store_result(server, celery_id, result) -> None:
         "value": encode(json.dumps({"status": "SUCCESS", "result": result})),
         "ttl": 600,
     }
-    call(
-        server,
-        "WriteRecords",
-        {"namespace": "shop.celery.results", "writes": [write]},
-        "RecordService",
-    )
+    call(server, "WriteRecords", {"namespace": "shop.celery.results", "writes": [write]}, "RecordService")
 
 
 def notices(server) -> set[str]:
-    request = {
-        "namespace": QUEUE,
-        "queries": [{"key": "corndogs.canceled", "entries": True}],
-    }
+    request = {"namespace": QUEUE, "queries": [{"key": "corndogs.canceled", "entries": True}]}
     found = set()
     while page := call(server, "ReadRecords", request, "RecordService").get("records"):
         found |= {record["entry"] for record in page}
@@ -118,19 +85,11 @@ def test_search_matches_only_decoded_arguments(shop):
         envelope(["x" * 5_000_000], is_compressed=True),
     ]
     uuids = [submit(shop, payload)[0] for payload in decodable + others]
-    for text, matches in [
-        ('"name": "Müller"', 3),
-        ("4711", 2),
-        ("7896", 0),
-        ("successor", 0),
-        ("args", 0),
-    ]:
+    for text, matches in [('"name": "Müller"', 3), ("4711", 2), ("7896", 0), ("successor", 0), ("args", 0)]:
         output = run(shop, "task", "list", "--payload-contains", text)
         assert [uuid for uuid in uuids if uuid in output] == uuids[:matches], text
         assert "could not be searched" in output
-    for uuid, reason in zip(
-        uuids[3:], ["not JSON", "stored separately", "too large"], strict=True
-    ):
+    for uuid, reason in zip(uuids[3:], ["not JSON", "stored separately", "too large"], strict=True):
         assert reason in run(shop, "task", "get", uuid)
 
 
@@ -156,11 +115,7 @@ def test_update_replaces_only_the_arguments(shop):
     uuid, celery_id = submit(shop, envelope(is_compressed=True))
     run(shop, "task", "update", celery_id, "--payload", json.dumps({"n": 10**30}))
     message = stored(shop, uuid)
-    assert json.loads(zlib.decompress(base64.b64decode(message["body"]))) == [
-        [],
-        {"n": 10**30},
-        EMBED,
-    ]
+    assert json.loads(zlib.decompress(base64.b64decode(message["body"]))) == [[], {"n": 10**30}, EMBED]
     assert json.loads(message["headers"]["kwargsrepr"]) == {"n": 10**30}
     run(shop, "task", "update", uuid, "--payload", envelope(**PICKLE))
     assert "not JSON" in run(shop, "task", "update", uuid, "--payload", "[]", code=1)
@@ -188,14 +143,8 @@ def test_every_cancellation_leaves_notices(shop, open_page):
 
 def submit_mixed(server, count) -> set[str]:
     """Submits Celery tasks with large payloads between native ones, and returns the uuids of the former."""
-    labels = [
-        {"celery_id": str(number)} if number % 50 >= 10 else {}
-        for number in range(count)
-    ]
-    tasks = [
-        {"queue": QUEUE, "payload": encode("x" * 4000), "metadata": each}
-        for each in labels
-    ]
+    labels = [{"celery_id": str(number)} if number % 50 >= 10 else {} for number in range(count)]
+    tasks = [{"queue": QUEUE, "payload": encode("x" * 4000), "metadata": each} for each in labels]
     submitted = call(server, "SubmitTasks", {"tasks": tasks})["tasks"]
     return {task["uuid"] for task in submitted if "metadata" in task}
 
@@ -205,10 +154,7 @@ def test_cancellation_by_filter_leaves_notices_in_several_steps(shop):
     target = {"filter": {"queue": QUEUE}, "everything": True}
     first = call(shop, "CancelTasks", {"target": {**target, "maxTasks": 15}})
     assert first["changed"] == "15" and len(notices(shop)) == 5
-    assert call(shop, "CancelTasks", {"target": target}) == {
-        "matched": "585",
-        "changed": "585",
-    }
+    assert call(shop, "CancelTasks", {"target": target}) == {"matched": "585", "changed": "585"}
     assert notices(shop) == uuids
 
 
@@ -219,39 +165,24 @@ def test_cancellation_reports_the_notices_that_do_not_fit(start):
     output = run(server, "queue", "purge", QUEUE, "--yes")
     written = len(notices(server))
     assert 100 < written < 140
-    assert (
-        "300 canceled" in output
-        and f"notify Celery of {len(uuids) - written} canceled tasks" in output
-    )
+    assert "300 canceled" in output and f"notify Celery of {len(uuids) - written} canceled tasks" in output
 
 
-@pytest.mark.parametrize(
-    ("has_entries", "reason"), [(True, "entries_full"), (False, "records_full")]
-)
+@pytest.mark.parametrize(("has_entries", "reason"), [(True, "entries_full"), (False, "records_full")])
 def test_rejection_shows_whether_eviction_can_make_space(start, has_entries, reason):
     server = start("--max-results", "1MiB")
     set_limit(server, name="any", queues=["else"])
 
     def write(key, entry):
-        writes = [
-            {"key": key, "entry": entry, "value": encode("x" * 100_000), "ttl": 600}
-        ]
-        call(
-            server,
-            "WriteRecords",
-            {"namespace": "celery.results", "writes": writes},
-            "RecordService",
-        )
+        writes = [{"key": key, "entry": entry, "value": encode("x" * 100_000), "ttl": 600}]
+        call(server, "WriteRecords", {"namespace": "celery.results", "writes": writes}, "RecordService")
 
     with pytest.raises(HTTPError):
         for number in range(20):
             write(*(("chord", str(number)) if has_entries else (str(number), "")))
     with pytest.raises(HTTPError) as rejected:
         write("chord", "last")
-    assert (rejected.value.code, rejected.value.headers["corndogs-reason"]) == (
-        503,
-        reason,
-    )
+    assert (rejected.value.code, rejected.value.headers["corndogs-reason"]) == (503, reason)
 
 
 def test_task_is_found_by_its_active_job_id(shop):
@@ -266,11 +197,7 @@ def test_pages_mask_and_edit_arguments(shop, open_page):
     call(shop, "FailTask", claim(shop, QUEUE))
     store_result(shop, celery_id, {"token": "s3cr3t"})
     pickled, _ = submit(shop, envelope(**PICKLE))
-    schedule = {
-        "name": "yearly",
-        "cron": "0 3 1 6 *",
-        "task": {"queue": QUEUE, "payload": encode(envelope())},
-    }
+    schedule = {"name": "yearly", "cron": "0 3 1 6 *", "task": {"queue": QUEUE, "payload": encode(envelope())}}
     call(shop, "PutSchedule", schedule, "ScheduleService")
     for place, text in [
         ("schedules/yearly", "kwargsrepr"),
@@ -292,8 +219,4 @@ def test_pages_mask_and_edit_arguments(shop, open_page):
     field.fill(field.input_value().replace("4711", "4712"))
     confirm(page, "Save payload")
     expect(page.locator("pre").first).to_contain_text("4712")
-    assert json.loads(stored(shop, uuid)["body"]) == [
-        [4712],
-        {"token": "s3cr3t", "name": "Müller"},
-        EMBED,
-    ]
+    assert json.loads(stored(shop, uuid)["body"]) == [[4712], {"token": "s3cr3t", "name": "Müller"}, EMBED]

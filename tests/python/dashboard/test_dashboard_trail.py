@@ -11,45 +11,24 @@ SCHEDULES = "ScheduleService"
 def test_audit_records_read_as_sentences(start, open_page):
     server = start("--default-queue", "mail")
     fill(server)
-    some = [
-        call(server, "SubmitTask", {"metadata": {"customer_id": "<b>acme</b>"}})[
-            "task"
-        ]["uuid"]
-        for _ in range(3)
-    ]
+    some = [call(server, "SubmitTask", {"metadata": {"customer_id": "<b>acme</b>"}})["task"]["uuid"] for _ in range(3)]
     page = open_page(server, "audit")
 
     def by_hand(method, request, service="CorndogsService"):
         """Calls as a browser does: other clients' operations on single tasks are not audited."""
-        url = (
-            f"http://127.0.0.1:{server.http_port}/corndogs.v1alpha1.{service}/{method}"
-        )
-        return page.request.post(
-            url, data=request, headers={"user-agent": "Mozilla/5.0"}
-        )
+        url = f"http://127.0.0.1:{server.http_port}/corndogs.v1alpha1.{service}/{method}"
+        return page.request.post(url, data=request, headers={"user-agent": "Mozilla/5.0"})
 
     by_hand("SetQueue", {"queue": "mail", "maxInFlight": "7"})
     by_hand("SetQueue", {"queue": "mail", "maxInFlight": "-7"})
     by_hand("CancelTask", {"uuid": some[0]})
-    other = [
-        call(server, "SubmitTask", {"run": "weekly"})["task"]["uuid"] for _ in range(2)
-    ]
+    other = [call(server, "SubmitTask", {"run": "weekly"})["task"]["uuid"] for _ in range(2)]
     by_hand("CompleteTask", {"uuid": other[0], "result": "eWVz"})
     by_hand("CancelRun", {"run": "weekly"})
     by_hand("CancelRun", {"run": "weekly", "undo": True})
     by_hand("CancelTasks", {"target": {"filter": {"uuids": some[1:]}}})
-    by_hand(
-        "RequeueTasks",
-        {
-            "target": {
-                "filter": {"queue": "mail", "metadata": {"customer_id": "<b>acme</b>"}}
-            }
-        },
-    )
-    by_hand(
-        "UpdateTasks",
-        {"target": {"filter": {"queue": "mail"}, "everything": True}, "priority": "5"},
-    )
+    by_hand("RequeueTasks", {"target": {"filter": {"queue": "mail", "metadata": {"customer_id": "<b>acme</b>"}}}})
+    by_hand("UpdateTasks", {"target": {"filter": {"queue": "mail"}, "everything": True}, "priority": "5"})
     by_hand("RunSchedule", {"name": "nightly"}, SCHEDULES)
     by_hand("DeleteSchedule", {"name": "nightly"}, SCHEDULES)
     trail = page.get_by_role("region", name="Audit log")
@@ -109,6 +88,4 @@ def test_chart_values_are_keyboard_accessible(start, open_page):
     # A new hour may have started by now.
     if " Submitted 0 " in chart.get_attribute("aria-valuetext"):
         chart.press("ArrowLeft")
-    expect(chart).to_have_attribute(
-        "aria-valuetext", re.compile(r"Time 20.* Submitted 4 Completed 1 Failed 1")
-    )
+    expect(chart).to_have_attribute("aria-valuetext", re.compile(r"Time 20.* Submitted 4 Completed 1 Failed 1"))

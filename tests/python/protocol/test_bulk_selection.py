@@ -6,20 +6,14 @@ from test_task_log_calls import Api
 
 from corndogs_client._proto import looking_pb2 as pb
 
-CHANGES = {
-    "CancelTasks": {},
-    "RequeueTasks": {"new_state": "other"},
-    "UpdateTasks": {"priority": 5},
-}
+CHANGES = {"CancelTasks": {}, "RequeueTasks": {"new_state": "other"}, "UpdateTasks": {"priority": 5}}
 UNKNOWN_FIELD = b"\xf8\x07\x01"
 
 
 def send(server, method, target, suffix=b""):
     request = getattr(pb, f"{method}Request")(target=target, **CHANGES[method])
     with grpc.insecure_channel(f"127.0.0.1:{server.port}") as channel:
-        response = channel.unary_unary(f"/corndogs.v1alpha1.CorndogsService/{method}")(
-            request.SerializeToString() + suffix
-        )
+        response = channel.unary_unary(f"/corndogs.v1alpha1.CorndogsService/{method}")(request.SerializeToString() + suffix)
     return getattr(pb, f"{method}Response").FromString(response)
 
 
@@ -40,24 +34,10 @@ def api(server):
 
 @pytest.mark.parametrize("method", CHANGES)
 def test_filter_without_a_condition_needs_everything(server, api, method):
-    no_conditions = {
-        "is_archived": False,
-        "is_in_flight": False,
-        "is_delayed": False,
-        "last_error": "",
-        "statuses": ["live"],
-    }
-    for target in (
-        None,
-        {"filter": {"uuids": []}},
-        {"filter": {"queue": "a"}},
-        {"filter": {"queue": "a", **no_conditions}},
-    ):
+    no_conditions = {"is_archived": False, "is_in_flight": False, "is_delayed": False, "last_error": "", "statuses": ["live"]}
+    for target in (None, {"filter": {"uuids": []}}, {"filter": {"queue": "a"}}, {"filter": {"queue": "a", **no_conditions}}):
         assert "target.everything" in rejection(server, method, target)
-    assert (
-        send(server, method, {"filter": {"queue": "a"}, "everything": True}).changed
-        == 1
-    )
+    assert send(server, method, {"filter": {"queue": "a"}, "everything": True}).changed == 1
 
 
 @pytest.mark.parametrize("method", CHANGES)
@@ -65,12 +45,8 @@ def test_unknown_field_is_rejected_at_every_level(server, api, method):
     for kind in ("Request", "BulkTarget", "TaskFilter"):
         target = pb.BulkTarget(filter={"current_state": "submitted"})
         if kind != "Request":
-            (target if kind == "BulkTarget" else target.filter).MergeFromString(
-                UNKNOWN_FIELD
-            )
-        assert f"{kind} is unknown" in rejection(
-            server, method, target, UNKNOWN_FIELD if kind == "Request" else b""
-        )
+            (target if kind == "BulkTarget" else target.filter).MergeFromString(UNKNOWN_FIELD)
+        assert f"{kind} is unknown" in rejection(server, method, target, UNKNOWN_FIELD if kind == "Request" else b"")
 
 
 def test_limit_of_zero_is_rejected(server, api):
@@ -80,20 +56,9 @@ def test_limit_of_zero_is_rejected(server, api):
 
 
 def test_empty_condition_in_json_is_rejected_beside_others(api):
-    for name, empty in (
-        ("uuids", []),
-        ("uuids", None),
-        ("statuses", []),
-        ("queue", ""),
-        ("unique_key", ""),
-    ):
-        error = api.error(
-            "CancelTasks", target={"filter": {"currentState": "submitted", name: empty}}
-        )
-        assert (
-            error["code"] == "invalid_argument"
-            and f"target.filter.{name}: is empty" in error["message"]
-        )
+    for name, empty in (("uuids", []), ("uuids", None), ("statuses", []), ("queue", ""), ("unique_key", "")):
+        error = api.error("CancelTasks", target={"filter": {"currentState": "submitted", name: empty}})
+        assert error["code"] == "invalid_argument" and f"target.filter.{name}: is empty" in error["message"]
 
 
 def test_other_destructive_calls_reject_an_empty_name(api):
@@ -103,9 +68,6 @@ def test_other_destructive_calls_reject_an_empty_name(api):
         ("CancelTask", {"queue": "b"}),
         ("SignalTask", {"queue": "b", "name": "approved"}),
         ("DeleteSchedule", {"service": "ScheduleService"}),
-        (
-            "WriteRecords",
-            {"service": "RecordService", "namespace": "b", "writes": [{}]},
-        ),
+        ("WriteRecords", {"service": "RecordService", "namespace": "b", "writes": [{}]}),
     ):
         assert api.error(method, **fields)["code"] == "invalid_argument", method

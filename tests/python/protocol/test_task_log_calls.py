@@ -21,20 +21,11 @@ LOG_BYTES = 'corndogs_history_bytes{kind="logs"}'
 
 class Api:
     def __init__(self, server, token=""):
-        self.server, self.headers = (
-            server,
-            {"authorization": f"Bearer {token}"} if token else {},
-        )
+        self.server, self.headers = server, {"authorization": f"Bearer {token}"} if token else {}
 
     def call(self, method, service="CorndogsService", **fields):
-        url = (
-            f"http://127.0.0.1:{self.server.port}/corndogs.v1alpha1.{service}/{method}"
-        )
-        request = urllib.request.Request(
-            url,
-            json.dumps(fields).encode(),
-            {"content-type": "application/json", **self.headers},
-        )
+        url = f"http://127.0.0.1:{self.server.port}/corndogs.v1alpha1.{service}/{method}"
+        request = urllib.request.Request(url, json.dumps(fields).encode(), {"content-type": "application/json", **self.headers})
         with urllib.request.urlopen(request, timeout=PATIENCE) as response:
             return json.load(response)
 
@@ -48,9 +39,7 @@ class Api:
         return self.claim(queue)
 
     def claim(self, queue="orders"):
-        return self.call(
-            "GetNextTask", queue=queue, currentState="paid", overrideTimeout=600
-        )["task"]["uuid"]
+        return self.call("GetNextTask", queue=queue, currentState="paid", overrideTimeout=600)["task"]["uuid"]
 
     def write(self, uuid, text="", attempt=1, **fields):
         """Sends the write until the server has capacity for it."""
@@ -60,12 +49,7 @@ class Api:
     def read(self, uuid, **fields):
         """The gaps as numbers, and the text between them."""
         segments = self.call("ReadTaskLogs", uuid=uuid, **fields).get("segments", [])
-        return [
-            part
-            for one in segments
-            for part in (int(one.get("omittedBytes", 0)), one.get("text"))
-            if part
-        ]
+        return [part for one in segments for part in (int(one.get("omittedBytes", 0)), one.get("text")) if part]
 
 
 @pytest.fixture
@@ -106,14 +90,9 @@ def test_long_log_keeps_its_start_and_end_whatever_the_order_of_writes(api):
     first, omitted, last = api.read(uuid)
     assert text.startswith(first) and text.endswith(last)
     assert len(first.encode()) + omitted + len(last.encode()) == len(text.encode())
-    assert (
-        PAGE - 4 < len(first.encode()) <= PAGE
-        and 13 * PAGE < len(last.encode()) <= 15 * PAGE
-    )
+    assert PAGE - 4 < len(first.encode()) <= PAGE and 13 * PAGE < len(last.encode()) <= 15 * PAGE
     # An offset inside a character skips to the next one.
-    assert all(
-        first.endswith(api.read(uuid, fromOffset=offset)[0]) for offset in range(8)
-    )
+    assert all(first.endswith(api.read(uuid, fromOffset=offset)[0]) for offset in range(8))
 
 
 def test_readers_see_lost_pages_as_gaps(api):
@@ -130,94 +109,51 @@ def test_logs_follow_a_task_through_several_queues(api):
     for attempt, (queue, following) in enumerate(["ab", "bc"], 1):
         api.write(uuid, queue, attempt)
         api.call("FailTask", uuid=uuid, attempt=attempt)
-        api.call(
-            "UpdateTasks",
-            target={"filter": {"queue": queue}, "everything": True},
-            newQueue=following,
-        )
+        api.call("UpdateTasks", target={"filter": {"queue": queue}, "everything": True}, newQueue=following)
         api.claim(following)
     assert [api.read(uuid, attempt=attempt) for attempt in (1, 2)] == [["a"], ["b"]]
 
 
 def test_invalid_write_names_its_field_and_stores_nothing(api):
     good = {"uuid": api.running(), "attempt": 1, "text": "x"}
-    for change, name in [
-        ({"attempt": 0}, "attempt"),
-        ({"page": 3}, "offset"),
-        ({"uuid": "x"}, "uuid"),
-    ]:
-        assert (
-            f"writes[1].{name}"
-            in api.error("WriteTaskLogs", writes=[good, good | change])["message"]
-        )
-    assert (
-        "at most 1048576 bytes"
-        in api.error("WriteTaskLogs", writes=[good | {"text": "x" * 600_000}] * 2)[
-            "message"
-        ]
-    )
+    for change, name in [({"attempt": 0}, "attempt"), ({"page": 3}, "offset"), ({"uuid": "x"}, "uuid")]:
+        assert f"writes[1].{name}" in api.error("WriteTaskLogs", writes=[good, good | change])["message"]
+    assert "at most 1048576 bytes" in api.error("WriteTaskLogs", writes=[good | {"text": "x" * 600_000}] * 2)["message"]
     assert api.read(good["uuid"]) == []
 
 
 def test_earlier_cluster_version_rejects_logs(start):
     api = Api(start("--hold-version", "8"))
-    error = api.error(
-        "WriteTaskLogs", writes=[{"uuid": api.running(), "attempt": 1, "text": "x"}]
-    )
-    assert (
-        error["code"] == "failed_precondition"
-        and "cluster version 9" in error["message"]
-    )
+    error = api.error("WriteTaskLogs", writes=[{"uuid": api.running(), "attempt": 1, "text": "x"}])
+    assert error["code"] == "failed_precondition" and "cluster version 9" in error["message"]
 
 
 def test_callers_reach_only_the_logs_of_their_queues(start, tmp_path):
     rules = ""
-    for name, roles, queue in [
-        ("worker", '"submit", "work"', "a"),
-        ("reader", '"read"', "a"),
-        ("other", '"operate"', "b"),
-    ]:
+    for name, roles, queue in [("worker", '"submit", "work"', "a"), ("reader", '"read"', "a"), ("other", '"operate"', "b")]:
         rules += f'[[caller]]\nname = "{name}"\ntokens = ["sha256:{hashlib.sha256(name.encode()).hexdigest()}"]\n'
         rules += f'may = [{{ roles = [{roles}], queues = ["{queue}"] }}]\n'
     (tmp_path / "access").write_text(rules)
     server = start(f"--access={tmp_path / 'access'}")
-    worker, reader, other = (
-        Api(server, name) for name in ("worker", "reader", "other")
-    )
+    worker, reader, other = (Api(server, name) for name in ("worker", "reader", "other"))
     uuid = worker.running("a")
     worker.write(uuid, "secret")
     other.write(uuid, "secret, forged")
     other.write(uuid, discard=True)
     for caller in worker, reader, other:
         for target in {"uuid": uuid}, {"queue": "a"}:
-            assert (
-                caller.error("DeleteTaskLogs", **target)["code"] == "permission_denied"
-            )
+            assert caller.error("DeleteTaskLogs", **target)["code"] == "permission_denied"
     assert reader.read(uuid) == ["secret"]
-    denied = [
-        worker.error("ReadTaskLogs", uuid=uuid),
-        other.error("ReadTaskLogs", uuid=uuid),
-        reader.error("WriteTaskLogs"),
-    ]
+    denied = [worker.error("ReadTaskLogs", uuid=uuid), other.error("ReadTaskLogs", uuid=uuid), reader.error("WriteTaskLogs")]
     assert {error["code"] for error in denied} == {"permission_denied"}
-    through_records = worker.error(
-        "ReadRecords",
-        service="RecordService",
-        namespace="\x1ea",
-        queries=[{"key": "0"}],
-    )
+    through_records = worker.error("ReadRecords", service="RecordService", namespace="\x1ea", queries=[{"key": "0"}])
     assert through_records["code"] in ("permission_denied", "invalid_argument")
 
 
 def test_flood_evicts_only_the_oldest_logs_of_its_own_queue(start, clock):
     api = Api(start("--max-logs", "400KiB", "--max-results", "100KiB", clock=clock))
-    port, result = (
-        api.server.http_port,
-        {"key": "result", "value": "eA==", "ttl": 86400},
-    )
-    api.call(
-        "WriteRecords", service="RecordService", namespace="flood", writes=[result]
-    )
+    port, result = api.server.http_port, {"key": "result", "value": "eA==", "ttl": 86400}
+    api.call("WriteRecords", service="RecordService", namespace="flood", writes=[result])
     quiet = api.running("quiet")
     api.write(quiet, "kept")
     flood, writes = [], []
@@ -225,82 +161,45 @@ def test_flood_evicts_only_the_oldest_logs_of_its_own_queue(start, clock):
         assert len(flood) < 20
         flood.append(api.running("flood"))
         writes = [{"uuid": flood[-1], "attempt": 1, "text": "x" * 60_000}]
-    assert (
-        metric(port, 'corndogs_task_log_dropped_bytes_total{reason="size"}') == 60_000
-    )
+    assert metric(port, 'corndogs_task_log_dropped_bytes_total{reason="size"}') == 60_000
     api.write(quiet, "kept, and more")
 
     clock.advance(60)
     until(lambda: metric(port, LOG_BYTES) <= 400 << 10)
-    assert (api.read(flood[0]), api.read(flood[-2]), api.read(quiet)) == (
-        [],
-        ["x" * 60_000],
-        ["kept, and more"],
-    )
-    api.call(
-        "WriteRecords",
-        service="RecordService",
-        namespace="flood",
-        writes=[result | {"key": "next"}],
-    )
-    assert api.call(
-        "ReadRecords",
-        service="RecordService",
-        namespace="flood",
-        queries=[{"key": "result"}],
-    )["records"]
-    kinds = {
-        incident["kind"]
-        for incident in api.call("GetOverview", withIncidents=True).get("incidents", [])
-    }
+    assert (api.read(flood[0]), api.read(flood[-2]), api.read(quiet)) == ([], ["x" * 60_000], ["kept, and more"])
+    api.call("WriteRecords", service="RecordService", namespace="flood", writes=[result | {"key": "next"}])
+    assert api.call("ReadRecords", service="RecordService", namespace="flood", queries=[{"key": "result"}])["records"]
+    kinds = {incident["kind"] for incident in api.call("GetOverview", withIncidents=True).get("incidents", [])}
     assert not kinds & {"evicted", "rejected"}
     assert metric(port, 'corndogs_history_evicted_total{kind="records"}') == 0
 
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    if subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", "size=400m", "corndogs-test", tmp_path],
-        check=False,
-    ).returncode:
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=400m", "corndogs-test", tmp_path], check=False).returncode:
         pytest.skip("optional: needs permission to mount")
     yield tmp_path
     subprocess.run(["umount", "--lazy", tmp_path], check=True)
 
 
-def test_almost_full_disk_drops_logs_and_harms_no_task(
-    small_disk: Path, start: Callable[..., Server]
-) -> None:
+def test_almost_full_disk_drops_logs_and_harms_no_task(small_disk: Path, start: Callable[..., Server]) -> None:
     api = Api(start(home=small_disk))
     finished, running = api.running(keepResult=True), api.running(keepResult=True)
     api.call("CompleteTask", uuid=finished, attempt=1, result="b2xk")
     api.write(running, "before\n")
 
     def incidents() -> set[str]:
-        return {
-            incident["kind"]
-            for incident in api.call("GetOverview", withIncidents=True).get(
-                "incidents", []
-            )
-        }
+        return {incident["kind"] for incident in api.call("GetOverview", withIncidents=True).get("incidents", [])}
 
     # With 40 MiB, the server accepts only what finishes tasks.
     with open(small_disk / "filler", "wb") as filler:
-        os.posix_fallocate(
-            filler.fileno(), 0, shutil.disk_usage(small_disk).free - (40 << 20)
-        )
+        os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(small_disk).free - (40 << 20))
     until(lambda: "disk" in incidents(), "the disk's incident")
     text = "before\nduring\n"
-    assert api.call(
-        "WriteTaskLogs", writes=[{"uuid": running, "attempt": 1, "text": text}]
-    ) == {"dropped": [0]}
-    assert metric(
-        api.server.http_port, 'corndogs_task_log_dropped_bytes_total{reason="disk"}'
-    ) == len(text)
+    assert api.call("WriteTaskLogs", writes=[{"uuid": running, "attempt": 1, "text": text}]) == {"dropped": [0]}
+    assert metric(api.server.http_port, 'corndogs_task_log_dropped_bytes_total{reason="disk"}') == len(text)
     api.call("CompleteTask", uuid=running, attempt=1, result="bmV3")
-    assert [
-        api.call("GetTask", uuid=uuid)["result"] for uuid in (finished, running)
-    ] == ["b2xk", "bmV3"]
+    assert [api.call("GetTask", uuid=uuid)["result"] for uuid in (finished, running)] == ["b2xk", "bmV3"]
     assert (api.read(running), incidents()) == (["before\n"], {"disk"})
 
     (small_disk / "filler").unlink()
@@ -317,10 +216,7 @@ def test_logs_expire(start, clock):
     assert api.read(uuid) == []
     api.call("CompleteTask", uuid=uuid)
     clock.advance(3601)
-    assert (
-        api.call("ReadTaskLogs", uuid=uuid)["absence"]
-        == "logs are deleted after 1h (--task-log-retention)"
-    )
+    assert api.call("ReadTaskLogs", uuid=uuid)["absence"] == "logs are deleted after 1h (--task-log-retention)"
 
 
 def test_shorter_retention_applies_to_existing_logs(start, clock):
@@ -339,16 +235,11 @@ def test_shorter_retention_applies_to_existing_logs(start, clock):
 
 
 def backup(api, path):
-    subprocess.run(
-        [BINARY, "backup", "--out", path, "--address", f"127.0.0.1:{api.server.port}"],
-        check=True,
-    )
+    subprocess.run([BINARY, "backup", "--out", path, "--address", f"127.0.0.1:{api.server.port}"], check=True)
     return path.read_bytes()
 
 
-def test_backup_has_no_log_of_a_purged_task_or_deleted_by_an_operator(
-    start, clock, tmp_path
-):
+def test_backup_has_no_log_of_a_purged_task_or_deleted_by_an_operator(start, clock, tmp_path):
     api = Api(start("--archive-retention", "1h", clock=clock))
     until(lambda: "stages" in api.call("ListTasks").get("capabilities", []))
     uuids = {name: api.running(name) for name in ("purged", "task", "queue", "kept")}
@@ -358,20 +249,14 @@ def test_backup_has_no_log_of_a_purged_task_or_deleted_by_an_operator(
     before = backup(api, tmp_path / "before")
     assert all(secret.encode() in before for secret in secrets.values())
 
-    assert (
-        api.call("DeleteTaskLogs", uuid=uuids["task"])
-        == api.call("DeleteTaskLogs", queue="queue")
-        == {"deleted": "1"}
-    )
+    assert api.call("DeleteTaskLogs", uuid=uuids["task"]) == api.call("DeleteTaskLogs", queue="queue") == {"deleted": "1"}
     stored = metric(api.server.http_port, LOG_BYTES)
     api.call("CancelTask", uuid=uuids["purged"])
     clock.advance(2 * 3600)
     until(lambda: "task" not in api.call("GetTask", uuid=uuids["purged"]))
     until(lambda: metric(api.server.http_port, LOG_BYTES) < 0.6 * stored)
     after = backup(api, tmp_path / "after")
-    assert [name for name, secret in secrets.items() if secret.encode() in after] == [
-        "kept"
-    ]
+    assert [name for name, secret in secrets.items() if secret.encode() in after] == ["kept"]
 
 
 def test_deletion_covers_all_attempts_and_queues_of_a_task_and_no_other(api):
@@ -386,14 +271,8 @@ def test_deletion_covers_all_attempts_and_queues_of_a_task_and_no_other(api):
     assert "attempts" not in api.call("ReadTaskLogs", uuid=uuid)
     assert api.call("DeleteTaskLogs", queue="order") == {}
     assert api.call("DeleteTaskLogs", queue="orders") == {"deleted": "20"}
-    assert (
-        api.error("DeleteTaskLogs")["code"]
-        == api.error("DeleteTaskLogs", uuid=uuid, queue="moved")["code"]
-        == "invalid_argument"
-    )
-    assert (
-        api.error("DeleteTaskLogs", uuid=uuid[:-12] + "0" * 12)["code"] == "not_found"
-    )
+    assert api.error("DeleteTaskLogs")["code"] == api.error("DeleteTaskLogs", uuid=uuid, queue="moved")["code"] == "invalid_argument"
+    assert api.error("DeleteTaskLogs", uuid=uuid[:-12] + "0" * 12)["code"] == "not_found"
 
 
 @pytest.mark.parametrize("owner", ["uuid", "queue"])
@@ -402,15 +281,10 @@ def test_running_attempt_cannot_send_its_deleted_log_again(api, owner):
     uuid = api.running()
     api.write(uuid, "secret\n" * 1000)
     target = {owner: uuid if owner == "uuid" else "orders"}
-    assert [api.call("DeleteTaskLogs", **target) for _ in range(2)] == [
-        {"deleted": "1"},
-        {},
-    ]
+    assert [api.call("DeleteTaskLogs", **target) for _ in range(2)] == [{"deleted": "1"}, {}]
     api.write(uuid, "secret\n" * 1001)
     api.write(uuid, "secret", page=1, offset=PAGE)
-    assert api.call("ReadTaskLogs", uuid=uuid) == {
-        "absence": "an operator has deleted it"
-    }
+    assert api.call("ReadTaskLogs", uuid=uuid) == {"absence": "an operator has deleted it"}
     api.call("FailTask", uuid=uuid, attempt=1)
     api.write(api.claim(), "retry", attempt=2)
     assert (api.read(uuid), api.read(uuid, attempt=1)) == (["retry"], [])
@@ -419,10 +293,7 @@ def test_running_attempt_cannot_send_its_deleted_log_again(api, owner):
 def test_write_that_differs_only_after_the_first_page_erases_nothing(api):
     uuid, start = api.running(), "x" * 5000 + "\n"
     api.write(uuid, start + "first\n")
-    assert "warnings" in api.call(
-        "WriteTaskLogs",
-        writes=[{"uuid": uuid, "attempt": 1, "text": start + "another\n"}],
-    )
+    assert "warnings" in api.call("WriteTaskLogs", writes=[{"uuid": uuid, "attempt": 1, "text": start + "another\n"}])
     assert api.read(uuid) == [start + "first\n" + start + "another\n"]
 
 
@@ -431,13 +302,8 @@ def test_lines_that_are_sent_one_at_a_time_are_kept_with_a_warning(api, calls):
     uuid = api.running()
     lines = ["connecting to the bank", "ok\n", "x" * 5000 + "\n", "ERROR: declined\n"]
     # Each write is retried once.
-    writes = [
-        {"uuid": uuid, "attempt": 1, "text": line} for line in lines for _ in range(2)
-    ]
-    responses = [
-        api.call("WriteTaskLogs", writes=some)
-        for some in ([writes] if calls == "one" else [[one] for one in writes])
-    ]
+    writes = [{"uuid": uuid, "attempt": 1, "text": line} for line in lines for _ in range(2)]
+    responses = [api.call("WriteTaskLogs", writes=some) for some in ([writes] if calls == "one" else [[one] for one in writes])]
     assert "send the attempt's whole log" in responses[-1]["warnings"][0]
     assert api.read(uuid) == ["connecting to the bank\n" + "".join(lines[1:])]
 
@@ -445,13 +311,7 @@ def test_lines_that_are_sent_one_at_a_time_are_kept_with_a_warning(api, calls):
 def test_whole_logs_cause_no_warning_in_any_order(api):
     uuid, text = api.running(), "".join(f"line {number}\n" for number in range(2000))
     for size in 10, 9000, 5, 4096, len(text), 0:
-        assert (
-            api.call(
-                "WriteTaskLogs",
-                writes=[{"uuid": uuid, "attempt": 1, "text": text[:size]}],
-            )
-            == {}
-        )
+        assert api.call("WriteTaskLogs", writes=[{"uuid": uuid, "attempt": 1, "text": text[:size]}]) == {}
     assert api.read(uuid) == [text]
 
 
@@ -464,33 +324,19 @@ def test_missing_log_has_a_reason_that_fits_the_task(api):
     api.write(talkative, "text")
     assert absence(talkative) == ""
     assert absence(talkative, attempt=2) == "the attempt has not started"
-    assert absence(silent).startswith(
-        "the attempt has logged nothing yet"
-    ) and "CORNDOGS_TASK_LOGS" not in absence(silent)
+    assert absence(silent).startswith("the attempt has logged nothing yet") and "CORNDOGS_TASK_LOGS" not in absence(silent)
     api.call("CompleteTask", uuid=silent, attempt=1)
     assert "succeeded with --logs failed" in absence(silent)
-    assert (
-        absence(api.call("SubmitTask")["task"]["uuid"])
-        == "no worker has claimed the task"
-    )
+    assert absence(api.call("SubmitTask")["task"]["uuid"]) == "no worker has claimed the task"
 
 
 @pytest.mark.parametrize("ending", ["failure", "time limit"])
 def test_failed_attempt_keeps_progress_that_was_only_in_memory(api, ending):
     uuid = api.running()
-    api.call(
-        "ExtendTask",
-        uuid=uuid,
-        attempt=1,
-        progress={"done": 7, "total": 10},
-        onlyProgress=True,
-    )
+    api.call("ExtendTask", uuid=uuid, attempt=1, progress={"done": 7, "total": 10}, onlyProgress=True)
     if ending == "failure":
         api.call("FailTask", uuid=uuid, attempt=1)
     else:
         api.call("SetQueue", queue="orders", timeLimit=1)
     until(lambda: api.call("GetTask", uuid=uuid)["task"]["currentState"] == "paid")
-    assert api.call("GetTask", uuid=uuid)["task"]["progress"] == {
-        "done": "7",
-        "total": "10",
-    }
+    assert api.call("GetTask", uuid=uuid)["task"]["progress"] == {"done": "7", "total": "10"}
