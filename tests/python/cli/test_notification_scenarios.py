@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 import pytest
 from servers import PATIENCE, Server, ServerClock, metric
 from test_cli import FAILED
-from test_notifications import serve_webhook
+from test_notifications import history, serve_webhook
 from test_on_call import Node
 
 
@@ -295,7 +295,7 @@ def all_slots_hang(q, minute):
         q.node.call("ExtendTask", uuid=task["uuid"], timeout=60)
 
 
-@bad(Want(15, 18, "decline 3 tasks: no function"))
+@bad(Want(15, 18, "decline 3 tasks; details"))
 def no_worker_has_the_function(q, minute):
     if minute == 0:
         q.submit(3, "renamed")
@@ -411,8 +411,25 @@ class Stage:
             wait_for(lambda: not self.node.call("ListTasks", filter={"queue": "corndogs.notifications"}).get("tasks"))
             for uuid in list(self.webhook.accepted):
                 text = json.loads(self.webhook.accepted.pop(uuid)[1])["text"]
-                lines += [((half + 1) / 2, line) for line in text.splitlines()]
+                lines += [((half + 1) / 2, self.with_causes(line)) for line in text.splitlines()]
         return lines
+
+    def with_causes(self, line):
+        """A message quotes no cause, so this inserts those that an operator finds by following its link."""
+
+        def latest(part):
+            field = "dead" if part[2] == "dead" else "retried"
+            causes = self.node.call("ListCauses", queue=part[3]).get("causes", [])
+            named = " or ".join(f"“{one.get('cause')}”" for one in causes if one.get(field) == part[1])
+            return f"{part[1]} {part[2]} with {named} in {part[3]}"
+
+        line = re.sub(r"(\d+) (dead|failing) with one cause in (\w+)", latest, line)
+        linked = [one for one in history(self.node) if f"incident={one.get('id')}" in line and one.get("causes")]
+        if not linked:
+            return line
+        first = f"“{linked[0]['causes'][0].get('cause')}”"
+        named, count = re.subn(r"\b1 cause\b", lambda _: first, line)
+        return named if count else f"{line} most often {first}"
 
 
 def small_incident(q, minute):
