@@ -14,7 +14,7 @@ const REASON_HEADER: &str = "corndogs-reason";
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The caller has lost its lease: the task has been claimed again.
+    /// The caller has lost its lease: it has ended, or the task has been claimed again.
     #[error("lease lost: {0}")]
     LeaseLost(String),
     /// There is no such task in that queue and state.

@@ -73,6 +73,9 @@ fn reason_of(status: &Status) -> &str {
 impl From<Status> for Error {
     fn from(status: Status) -> Self {
         let variant = match status.code() {
+            Code::FailedPrecondition if reason_of(&status) == "task_mismatch" => {
+                return Self::NotFound;
+            }
             Code::FailedPrecondition => Self::LeaseLost,
             Code::AlreadyExists => Self::AlreadyExists,
             // `OutOfRange` means that a message is too large.

@@ -58,7 +58,7 @@ impl Client {
         self.result(task.uuid, within).await
     }
 
-    /// Fan-out/fan-in: submits `parts`, and a join `then` that becomes claimable once all of them have finished.
+    /// Fan-out/fan-in: submits `parts`, and a join `then` that becomes claimable once all of them have completed.
     /// Returns the join, whose worker can fetch the results with [`parts`](Self::parts).
     ///
     /// Up to 999 parts are submitted atomically, together with the join. With more parts, this call logs a warning and

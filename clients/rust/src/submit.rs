@@ -92,8 +92,8 @@ impl<C> Submit<C> {
         self
     }
 
-    /// The state that the task moves to when it is first claimed, or when its [timeout](Self::timeout) expires while it
-    /// waits. The default is the initial state with `-working` appended.
+    /// The state that the task moves to when it is first claimed. The default is the initial state with `-working`
+    /// appended.
     pub fn auto_target_state(mut self, state: impl Into<String>) -> Self {
         self.request.auto_target_state = state.into();
         self
@@ -102,8 +102,7 @@ impl<C> Submit<C> {
     /// The lease duration of each claim, rounded up to whole seconds. If unset, the queue's or the server's default
     /// applies.
     ///
-    /// With an [`auto_target_state`](Self::auto_target_state), the timeout also runs while the task waits, and moves
-    /// the task to that state when it expires.
+    /// If the [`auto_target_state`](Self::auto_target_state) is `dead`, the timeout also runs while the task waits.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.request.timeout = to_s(timeout);
         self
@@ -199,7 +198,7 @@ impl<C> Submit<C> {
         self
     }
 
-    /// Adds dependencies: the task can't be claimed until these tasks have finished or are dead.
+    /// Adds dependencies: the task can't be claimed until these tasks have completed.
     /// [`Client::gather`](crate::Client::gather) submits a task and its dependencies in one call.
     pub fn after(mut self, parts: impl IntoIterator<Item = Uuid>) -> Self {
         let parts = parts.into_iter().map(|part| part.to_string());
@@ -213,7 +212,8 @@ impl<C> Submit<C> {
         self
     }
 
-    /// What happens to the task if a dependency becomes dead, is canceled or expires. By default, the task still runs.
+    /// What happens to the task if a dependency becomes dead, is canceled or expires. By default, the task waits until
+    /// a dead dependency is requeued and completed, and becomes dead if one is canceled or expires.
     pub fn if_part_fails(mut self, then: IfPartFails) -> Self {
         self.request.if_part_fails = then.into();
         self

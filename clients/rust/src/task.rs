@@ -158,23 +158,44 @@ pub struct Part {
     pub state: String,
     /// Whether it has finished or is dead.
     pub is_over: bool,
-    /// Its result, if one was stored.
-    pub result: Option<Bytes>,
     /// Why it failed, or why its result is missing.
     pub error: String,
+    result: Option<Bytes>,
+}
+
+impl Part {
+    /// Returns its result, or `None` if its handler returned none.
+    ///
+    /// # Errors
+    /// [`Error::TaskFailed`] if the part has not completed; [`Error::ResultMissing`] if its result was too large, was
+    /// not kept or has expired.
+    pub fn result(&self) -> Result<Option<Bytes>, Error> {
+        let message = match self.error.as_str() {
+            "" => format!("part {}", self.uuid),
+            error => format!("part {}: {error}", self.uuid),
+        };
+        let state = match self.state.as_str() {
+            "completed" if self.error.is_empty() => return Ok(self.result.clone()),
+            "completed" => return Err(Error::ResultMissing(message)),
+            "" => "gone".to_owned(),
+            state => state.to_owned(),
+        };
+        Err(Error::TaskFailed { state, message })
+    }
 }
 
 impl From<proto::Part> for Part {
     fn from(part: proto::Part) -> Self {
         Self {
+            // If the task eventually succeeded, the error of an earlier attempt is not part of its outcome.
+            error: match part.state.as_str() {
+                "completed" => part.result_missing,
+                _ => part.last_error,
+            },
             uuid: part.uuid,
             state: part.state,
             is_over: part.is_over,
             result: part.result,
-            error: match part.result_missing.is_empty() {
-                true => part.last_error,
-                false => part.result_missing,
-            },
         }
     }
 }

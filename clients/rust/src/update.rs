@@ -37,15 +37,14 @@ impl Update {
         }
     }
 
-    /// The state that the task moves to when it is next claimed, or when its timeout expires while it waits. The
-    /// default is the new state with `-working` appended.
+    /// The state that the task moves to when it is next claimed. The default is the new state with `-working` appended.
     pub fn auto_target_state(mut self, state: impl Into<String>) -> Self {
         self.auto_target_state = state.into();
         self
     }
 
-    /// The duration of future leases, rounded up to whole seconds. With an `auto_target_state`, this is also how long
-    /// the task may wait before it moves to that state automatically.
+    /// The duration of future leases, rounded up to whole seconds. If the `auto_target_state` is `dead`, this is also
+    /// how long the task may wait before it becomes dead.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
@@ -92,7 +91,10 @@ impl Update {
             auto_target_state: self.auto_target_state,
             timeout: self.timeout.map_or(0, to_s),
             payload: self.payload,
-            priority: Some(self.priority.unwrap_or(task.priority)),
+            // Without an attempt, the server resets an omitted priority.
+            priority: self
+                .priority
+                .or((task.attempt == 0).then_some(task.priority)),
             clear_steps: self.clears_steps == Some(true),
             ..task.into()
         }

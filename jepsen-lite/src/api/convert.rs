@@ -27,6 +27,11 @@ pub fn submit_request(task: &TaskSpec) -> SubmitTaskRequest {
         keep_result: task.keeps_result,
         expires_in: task.expires_s,
         after: task.after.clone(),
+        // The workload cancels some parts, and the check expects their joins to run.
+        if_part_fails: match task.after.is_empty() {
+            true => IfPartFails::Unspecified.into(),
+            false => IfPartFails::Run.into(),
+        },
         before: task.before.clone(),
         run: task.run.clone(),
         metadata: task.metadata.clone().into_iter().collect(),

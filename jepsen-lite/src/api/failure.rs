@@ -5,7 +5,7 @@ use std::io;
 
 use tonic::{Code, Status};
 
-use crate::history::Outcome;
+use crate::history::{Outcome, Response};
 
 /// If in doubt, the outcome is unknown: if a call counted as not done but was done, that would be a false violation.
 pub fn classify_failure(status: &Status) -> Outcome {
@@ -21,6 +21,13 @@ pub fn classify_failure(status: &Status) -> Outcome {
         // A rejection for the cluster version implies nothing about the lease.
         Code::FailedPrecondition if reason.is_some_and(|name| name == "cluster_version") => {
             Outcome::Fail(why)
+        }
+        // Like an empty response, a mismatch shows that the task is not in the state that the call names.
+        Code::FailedPrecondition if reason.is_some_and(|name| name == "task_mismatch") => {
+            Outcome::Ok(Response::Task {
+                task: None,
+                next: None,
+            })
         }
         Code::FailedPrecondition => Outcome::Fenced(why),
         // The server has said that nothing was done, so an effect of this call is a violation.

@@ -287,10 +287,12 @@ fn has_run_time(request: &Request) -> bool {
 fn outcome_of(answer: WorkAnswer) -> Outcome {
     match tonic::Code::from(answer.code) {
         tonic::Code::Ok => Outcome::Ok(Response::Done),
-        tonic::Code::NotFound => Outcome::Ok(Response::Task {
-            task: None,
-            next: None,
-        }),
+        code if code == tonic::Code::NotFound || answer.reason == "task_mismatch" => {
+            Outcome::Ok(Response::Task {
+                task: None,
+                next: None,
+            })
+        }
         code => classify_failure(&tonic::Status::new(code, answer.message)),
     }
 }

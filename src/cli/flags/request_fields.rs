@@ -36,9 +36,9 @@ pub struct SubmitFlags {
     /// State that a claim moves the task to [default: the current state with the suffix -working].
     #[arg(long, value_name = "STATE", default_value_t, hide_default_value = true)]
     auto_target_state: String,
-    /// Lease duration (visibility timeout) of a claim. With --auto-target-state, also the time after which a waiting
-    /// task moves to that state automatically. Seconds, or a duration such as 10m; 0 uses the server's default, and a
-    /// negative value means no timeout.
+    /// Lease duration (visibility timeout) of a claim. With --auto-target-state dead, also the time after which a
+    /// waiting task becomes dead. Seconds, or a duration such as 10m; 0 uses the server's default, and a negative value
+    /// means no timeout.
     #[arg(long, value_parser = parse_seconds, default_value = "0", allow_negative_numbers = true)]
     timeout: i64,
     #[command(flatten)]
@@ -82,16 +82,17 @@ pub struct SubmitFlags {
     /// means never.
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds, default_value = "0", hide_default_value = true)]
     expires_in: i64,
-    /// Dependency that must finish before this task can be claimed. Repeat the option, or separate UUIDs with commas.
+    /// Dependency that must complete before this task can be claimed. Repeat the option, or separate UUIDs with commas.
     #[arg(long, value_name = "UUID", value_delimiter = ',', value_parser = parse_list_item, alias = "depends-on")]
     after: Vec<String>,
     /// Add this task as a dependency of a task that is already waiting for others. May be repeated.
     #[arg(long, value_name = "UUID", value_delimiter = ',', value_parser = parse_list_item)]
     before: Vec<String>,
-    /// Action if an --after dependency dies, is canceled or expires: run anyway, wait until the dependency is requeued
-    /// and completed, or cancel this task.
-    #[arg(long, value_enum, default_value_t, requires = "after")]
-    if_part_fails: IfPartFailsArg,
+    /// Action if an --after dependency dies, is canceled or expires: wait, cancel this task, or run it anyway. A
+    /// waiting task continues once a dead dependency is requeued and completed, and becomes dead if one is canceled or
+    /// expires [default: wait].
+    #[arg(long, value_enum, requires = "after")]
+    if_part_fails: Option<IfPartFailsArg>,
     /// Name of the run (workflow) that the task belongs to; see `corndogs runs get` [default: the run of the task being
     /// processed, if any].
     #[arg(long, value_name = "NAME", default_value_t, hide_default_value = true)]
@@ -126,15 +127,14 @@ impl From<UniqueModeArg> for UniqueMode {
 }
 
 /// What a task does if one of its dependencies fails.
-#[derive(Debug, Clone, Copy, Default, ValueEnum)]
+#[derive(Debug, Clone, Copy, ValueEnum)]
 pub enum IfPartFailsArg {
-    /// Run the task anyway.
-    #[default]
-    Run,
-    /// Keep waiting.
+    /// Wait for a dead dependency to be requeued and completed.
     Wait,
     /// Cancel the task.
     Cancel,
+    /// Run the task anyway.
+    Run,
 }
 
 impl From<IfPartFailsArg> for IfPartFails {
@@ -189,7 +189,9 @@ impl SubmitFlags {
             unique_mode: UniqueMode::from(self.unique_mode).into(),
             after: self.after,
             before: self.before,
-            if_part_fails: IfPartFails::from(self.if_part_fails).into(),
+            if_part_fails: self
+                .if_part_fails
+                .map_or(0, |then| IfPartFails::from(then).into()),
             run: self.run,
             costs: collect_units("--cost", self.costs)?,
         };

@@ -82,7 +82,7 @@ def test_nothing_to_claim_is_done_and_no_match_is_not(cli):
     task = cli.task("submit-task", "-q", "q")
     other = {**task, "queue": "other"}
     for command in ["update-task", "complete-task", "cancel-task"]:
-        cli.run(command, *target(other), code=FAILED)
+        assert b"nothing was done: the task is in queue q, not other" in cli.run(command, *target(other), code=FAILED).stderr
     cli.run("get-task", "--uuid", UNKNOWN, code=FAILED)
     assert cli.task("get-task", "--uuid", task["uuid"]) == task
 
@@ -97,12 +97,12 @@ def test_fencing(cli):
 
 def test_timeout(start):
     cli = Cli(start("--timeout-sweep", "off").port)
-    task = cli.task("submit-task", "-q", "q", "--timeout", "30", "--auto-target-state", "late")
+    task = cli.task("submit-task", "-q", "q", "--timeout", "30", "--auto-target-state", "dead")
     assert cli.json("timeout")["timed_out"] == 0
     later = str(task["expires_at"] + 1)
     assert cli.json("timeout", "--at", later, "--queue", "other")["timed_out"] == 0
     assert cli.json("timeout", "--at", later)["timed_out"] == 1
-    assert cli.task("get-task", "--uuid", task["uuid"])["current_state"] == "late"
+    assert cli.task("get-task", "--uuid", task["uuid"])["current_state"] == "dead"
 
 
 def test_counts(cli):

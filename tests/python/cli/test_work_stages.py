@@ -123,6 +123,7 @@ def test_next_task_is_submitted_with_the_completion_in_the_same_run_and_trace(cl
         (NEW_TO_PAID, {"next_state": ""}, "next_state: must not be empty"),
         (NEW_TO_PAID, {"next_state": 7}, "next_state: must be a string"),
         (NEW_TO_PAID, {"next_state": "new-working"}, "is the working state"),
+        (NEW_TO_PAID, {"next_state": "canceled"}, "not a stage"),
         (NEW_TO_PAID, {"next_task": {"queue": "mail"}}, 'cannot also move to "paid"'),
         (NEW_TO_PAID, {"payload": "paid"}, "use payload_text"),
         (NEW_TO_PAID[:2], '{"next_state": paid}', "expected value"),

@@ -102,6 +102,7 @@ enum Step {
         s: f64,
         times: i64,
     },
+    Parts,
     ReturnLong {
         bytes: usize,
     },
@@ -246,11 +247,21 @@ async fn run(client: &Client, job: &Job, act: Act) -> Result<Outcome, AnyError> 
             } => {
                 outcome = Outcome::Next(durable::task(&queue, &steps).unique_key(unique_key));
             }
+            Step::Parts => outcome = result(&part_results(client, job).await?),
             Step::ReturnLong { bytes } => outcome = result(&"x".repeat(bytes).into()),
         }
     }
     say(&json!({ "event": "ended", "task": uuid }));
     Ok(outcome)
+}
+
+async fn part_results(client: &Client, job: &Job) -> Result<Value, Error> {
+    let parts = client.parts(job.task().uuid).await?;
+    let results = parts.iter().map(|part| match part.result()? {
+        Some(result) => Ok(serde_json::from_slice(&result)?),
+        None => Ok(Value::Null),
+    });
+    results.collect()
 }
 
 async fn report(job: &Job, times: u64, s: f64) {

@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use corndogs_client::{
-    Client, Error, Job, Message, Options, Outcome, RetryBackoff, TaskRef, TestRun, Uuid, Worker,
+    Client, Error, IfPartFails, Job, Message, Options, Outcome, RetryBackoff, TaskRef, TestRun,
+    Uuid, Worker,
 };
 use futures::future::join_all;
 use serde::Deserialize;
@@ -107,6 +108,9 @@ struct Wanted {
     unique_mode: Option<String>,
     #[serde(default)]
     shares_key: bool,
+    #[serde(default)]
+    after: Vec<Uuid>,
+    if_part_fails: Option<String>,
     result_timeout_s: Option<f64>,
     timeout_s: Option<f64>,
 }
@@ -354,6 +358,12 @@ async fn submit(client: &Client, wanted: Wanted) -> Result<Value, Error> {
         Some("debounce") => task.debounce(),
         _ => task,
     };
+    task = match wanted.if_part_fails.as_deref() {
+        Some("cancel") => task.if_part_fails(IfPartFails::Cancel),
+        Some("run") => task.if_part_fails(IfPartFails::Run),
+        _ => task,
+    };
+    task = task.after(wanted.after);
     if wanted.shares_key {
         task = task.shares_key();
     }

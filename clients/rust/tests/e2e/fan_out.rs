@@ -67,7 +67,10 @@ async fn parts_and_what_comes_then_are_submitted_as_the_task_ends() {
     let claim = corndogs_client::Claim::of("sums").wait(WAIT);
     let sum: Task = client.claim(claim).await.unwrap().unwrap();
     let results = client.parts(sum.uuid).await.unwrap();
-    let results: Vec<_> = results.into_iter().filter_map(|part| part.result).collect();
+    let results: Vec<_> = results
+        .into_iter()
+        .filter_map(|part| part.result().unwrap())
+        .collect();
     assert_eq!(results, ["0", "1", "2"]);
 }
 

@@ -30,7 +30,7 @@ async fn what_comes_then_gets_all_results() {
             }
             let parts = client.parts(join).await?;
             assert!(parts.iter().all(|part| part.state == "completed"));
-            let results = parts.into_iter().filter_map(|part| part.result);
+            let results = parts.into_iter().filter_map(|part| part.result().unwrap());
             let results: Vec<_> = results.collect();
             Ok(Outcome::Result(results.join(&b' ').into()))
         }

@@ -251,7 +251,10 @@ impl Model {
             StepResponse::Shown(shown) if is_retry => self.unify(shown),
             StepResponse::Shown(shown) => is_meant.then(|| self.apply(does))?.unify(shown),
             StepResponse::Nothing => (!is_fenced && !is_meant).then_some(*self),
-            StepResponse::Fenced => is_fenced.then_some(*self),
+            StepResponse::Fenced => {
+                let lacks_lease = is_meant && does == Effect::Extend && !self.is_held;
+                (is_fenced || lacks_lease).then_some(*self)
+            }
             StepResponse::Unknown => is_meant.then(|| self.apply(does)),
         }
     }

@@ -28,15 +28,33 @@ use crate::proto::v1alpha1::{
     FailTaskRequest, Progress, SubmitTaskRequest, Task,
 };
 
+/// Sends a request that changes a task. A mismatch gives an empty response, which [`explain_if_unchanged`] explains.
+async fn send<Q: Clone, R: Default>(
+    client: &MutationFlags,
+    request: Q,
+    rpc: impl AsyncFn(&mut TaskService, Request<Q>) -> Result<Response<R>, Status>,
+) -> Result<R, CommandError> {
+    let call = async |service: &mut TaskService, request| match rpc(service, request).await {
+        Err(status) if is_mismatch(&status) => Ok(Response::new(R::default())),
+        result => result,
+    };
+    client.mutate(request, call).await
+}
+
+fn is_mismatch(status: &Status) -> bool {
+    let reason = status.metadata().get("corndogs-reason");
+    reason.is_some_and(|reason| reason == "task_mismatch")
+}
+
 /// Sends a request that changes a task, and shows the updated task. If nothing changed, the output explains why.
-async fn mutate_task<Q: Clone, R: Serialize>(
+async fn mutate_task<Q: Clone, R: Default + Serialize>(
     client: &MutationFlags,
     named: &TaskRef,
     request: Q,
     rpc: impl AsyncFn(&mut TaskService, Request<Q>) -> Result<Response<R>, Status>,
     task: fn(&R) -> Option<&Task>,
 ) -> Result<CommandOutput, CommandError> {
-    let response = client.mutate(request, rpc).await?;
+    let response = send(client, request, rpc).await?;
     let answer = client.render(&response, |response| format_optional_task(task(response)))?;
     Ok(explain_if_unchanged(&client.client, answer, task(&response).is_some(), named).await)
 }
@@ -85,10 +103,7 @@ impl CompleteTask {
             used: self.used.into_units()?,
             ..named.clone().into()
         };
-        let done = self
-            .client
-            .mutate(request, TaskService::complete_task)
-            .await?;
+        let done = send(&self.client, request, TaskService::complete_task).await?;
         for warning in &done.warnings {
             print_note(&escape_control(warning));
         }
@@ -147,10 +162,7 @@ impl CancelTask {
             force: self.force,
             ..named.clone().into()
         };
-        let response = self
-            .client
-            .mutate(request, TaskService::cancel_task)
-            .await?;
+        let response = send(&self.client, request, TaskService::cancel_task).await?;
         let task = response.task.as_ref();
         let output = self
             .client

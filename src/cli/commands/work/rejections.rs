@@ -34,7 +34,9 @@ fn rejects_next_task(answer: &WorkAnswer) -> bool {
     match Code::from(answer.code) {
         Code::AlreadyExists | Code::PermissionDenied => true,
         Code::NotFound => answer.reason == "dependency_not_found",
-        Code::FailedPrecondition => !matches!(answer.reason.as_str(), "" | "lease_lost"),
+        Code::FailedPrecondition => {
+            !matches!(answer.reason.as_str(), "" | "lease_lost" | "task_mismatch")
+        }
         _ => false,
     }
 }

@@ -1,6 +1,6 @@
 //! The client's calls for the checks in `history::joins`.
 
-use corndogs_protocol::proto::v1alpha1::{CancelRunRequest, SubmitTaskRequest};
+use corndogs_protocol::proto::v1alpha1::{CancelRunRequest, IfPartFails, SubmitTaskRequest};
 
 use super::history::joins::{BLOCKS_KEY, PARTS_KEY};
 use super::{Caller, LEASE_S, now_ms, with_history};
@@ -18,6 +18,7 @@ impl Caller {
         let join = SubmitTaskRequest {
             metadata: [(PARTS_KEY.to_owned(), after.join(" "))].into(),
             after,
+            if_part_fails: IfPartFails::Run.into(),
             ..self.plain_request()
         };
         let Some(join) = self.submit(join).await else {

@@ -1,6 +1,7 @@
 //! `GetParts`: the dependencies (parts) of a join, and their outcomes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use prost::Message;
 use tonic::Status;
@@ -16,6 +17,7 @@ use crate::proto::v1alpha1 as api;
 use crate::queue::base::lookup;
 use crate::queue::{BulkProgress, TaskRow};
 use crate::read::joins;
+use crate::store::rows::Task;
 
 const GET_PARTS: &str = "GetParts";
 /// The default number of parts on a page.
@@ -53,7 +55,7 @@ pub async fn get(
             return Ok(None);
         };
         joins::for_each_part(view, &join, from, |part| {
-            let part = part_to_proto(part);
+            let part = part_to_proto(part, &join, backend.translator.results.kept);
             bytes += part.encoded_len() + 5;
             let has_room = parts.is_empty() || (parts.len() < most && bytes <= MAX_PAGE_BYTES);
             if has_room {
@@ -83,7 +85,7 @@ pub async fn get(
     })
 }
 
-fn part_to_proto(part: &joins::Part) -> api::Part {
+fn part_to_proto(part: &joins::Part, join: &Task, retention: Duration) -> api::Part {
     let row = part.row.as_ref();
     let found = part.found.as_ref();
     api::Part {
@@ -94,6 +96,25 @@ fn part_to_proto(part: &joins::Part) -> api::Part {
         result: found
             .filter(|found| found.missing.is_empty())
             .map(|found| found.result.clone()),
-        result_missing: found.map_or_else(String::new, |found| found.missing.clone()),
+        result_missing: match (found, row) {
+            (Some(found), _) => found.missing.clone(),
+            (None, Some(TaskRow::Archived(task))) if &*task.current_state == "completed" => {
+                explain_no_result(task, join, retention).to_owned()
+            }
+            _ => String::new(),
+        },
+    }
+}
+
+/// Why a completed part has no stored result; empty if its worker returned none. A join retains results only from its
+/// own submit, and an expired one leaves no trace.
+fn explain_no_result(part: &Task, join: &Task, retention: Duration) -> &'static str {
+    let age_ns = join.submit_time_ns.saturating_sub(part.update_time_ns);
+    if !part.extras.keeps_result {
+        "it was submitted without keep_result"
+    } else if u64::try_from(age_ns).is_ok_and(|age_ns| Duration::from_nanos(age_ns) >= retention) {
+        "its --result-retention had expired before the join was submitted"
+    } else {
+        ""
     }
 }

@@ -10,7 +10,7 @@ use crate::cli::flags::task_ref::TaskRef;
 use crate::proto::v1alpha1::work_act::Act;
 use crate::proto::v1alpha1::{CompleteTaskRequest, SubmitTaskRequest, Task, UpdateTaskRequest};
 
-/// As a next state, it completes the task. An update to this state would leave the task waiting.
+/// As a next state, it completes the task.
 const COMPLETED: &str = "completed";
 const DEFAULT_STATE: &str = "submitted";
 
@@ -110,6 +110,9 @@ fn check_target(state: &str, working_state: &str) -> Result<(), String> {
         DEAD => Err(format!(
             "{DEAD:?} is the dead-letter queue, which is only for failed tasks"
         )),
+        "canceled" | "expired" => Err(format!(
+            "{state:?} is the status of a finished task, not a stage"
+        )),
         _ => validate::name("the name", state).map_err(|invalid| invalid.to_string()),
     }
 }
@@ -123,7 +126,6 @@ fn move_request(task: &Task, state: &str, completion: CompleteTaskRequest) -> Up
             true => task.current_state.clone(),
             false => String::new(),
         },
-        priority: Some(task.priority),
         used: completion.used,
         clear_steps: true,
         ..TaskRef::from(task).into()

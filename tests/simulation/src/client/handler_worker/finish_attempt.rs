@@ -115,7 +115,7 @@ async fn send(caller: &mut Caller, request: FinishAttemptRequest) -> Option<bool
 /// The status code is not enough, because rejections for the cluster version have it too.
 fn is_lease_lost(status: &Status) -> bool {
     let reason = status.metadata().get("corndogs-reason");
-    reason.is_some_and(|name| name == "lease_lost")
+    reason.is_some_and(|name| name == "lease_lost" || name == "task_mismatch")
 }
 
 impl Caller {

@@ -42,12 +42,18 @@ export function attempts(transitions, due) {
 /** Describes an attempt's declared costs and the last attempt's actual usage, by unit. */
 const costs = ({ costs = {}, used = {} }) => Object.keys({ ...costs, ...used }).map(unit => `${unit in costs ? `up to ${count(costs[unit])} ` : ""}${unit}${unit in used ? `, ${count(used[unit])} used` : ""}`).join("; ");
 
+/** A task that has left the state on the page is like one that has finished: the call changes nothing. */
+function emptyIfMismatched(error) {
+  if (error.code === "failed_precondition") return {};
+  throw error;
+}
+
 /** Lets a user complete a waiting task in place of a worker, as for an approval. The first result wins. */
 function ManualResult({ task, done }) {
   const [text, setText] = useState("");
   const { uuid, queue, currentState } = task;
   const answer = async () => {
-    const { task: ended } = await call("CompleteTask", { uuid, queue, currentState, result: base64Of(text) });
+    const { task: ended } = await call("CompleteTask", { uuid, queue, currentState, result: base64Of(text) }).catch(emptyIfMismatched);
     if (!ended) throw new ApiError("failed_precondition", "Nothing was done: the task is no longer waiting. Another user or worker got to it first, or it has expired.");
   };
   return html`<div class="row"><label>Result<input value=${text} onKeyDown=${onEnter} onInput=${event => setText(event.target.value)} /></label><${ActionButton} kind="primary" run=${answer} done=${done}>Complete with this result</${ActionButton}></div>`;
@@ -68,11 +74,15 @@ function Lease({ until }) {
 }
 
 /** The first cancellation lets a handler clean up. A second one is forced. */
-function CancelButton({ task: { uuid, queue, attempt, stepCount, isCanceling, metadata }, leaseWarning, done, disabled }) {
+function CancelButton({ task: { uuid, queue, currentState, attempt, stepCount, isCanceling, metadata }, leaseWarning, done, disabled }) {
   const cleanup = number(stepCount) ? " If its handler handles cancellation, the task continues until it has cleaned up." : "";
   const ask = async () => (isCanceling ? `Archive this task now? Its handler will not finish cleaning up.${leaseWarning}` : `Permanently cancel this task in the queue ${queue}?${leaseWarning}${cleanup}`);
   // With an attempt, the server could take the call for the worker's own, and would not notify Celery.
-  const run = () => call("CancelTask", { uuid, queue, attempt: metadata?.celery_id ? 0 : attempt, force: isCanceling });
+  const seen = metadata?.celery_id ? {} : { attempt, currentState };
+  const run = async () => {
+    const { task } = await call("CancelTask", { uuid, queue, ...seen, force: isCanceling });
+    if (!task) throw new ApiError("failed_precondition", "Nothing was done: the task has finished or changed its state.");
+  };
   return html`<${ActionButton} kind="danger" dismiss="Keep it" ...${{ run, ask, done, disabled }}>${isCanceling ? "Force cancel" : "Cancel task"}</${ActionButton}>`;
 }
 
