@@ -23,18 +23,9 @@ DELIBERATE_BREAKS = {
 
 
 def compile_directory(directory: Path) -> FileDescriptorSet:
-    names = sorted(
-        path.relative_to(directory).as_posix() for path in directory.rglob("*.proto")
-    )
+    names = sorted(path.relative_to(directory).as_posix() for path in directory.rglob("*.proto"))
     with tempfile.NamedTemporaryFile() as output:
-        command = [
-            sys.executable,
-            "-m",
-            "grpc_tools.protoc",
-            "-I.",
-            f"-o{output.name}",
-            *names,
-        ]
+        command = [sys.executable, "-m", "grpc_tools.protoc", "-I.", f"-o{output.name}", *names]
         subprocess.run(command, cwd=directory, check=True)
         return FileDescriptorSet.FromString(output.read())
 
@@ -51,11 +42,7 @@ def load_released() -> FileDescriptorSet:
 
 
 def accidental_breaks(protocol: FileDescriptorSet) -> list[str]:
-    return [
-        found
-        for found in find_breaks(load_released(), protocol)
-        if found not in DELIBERATE_BREAKS
-    ]
+    return [found for found in find_breaks(load_released(), protocol) if found not in DELIBERATE_BREAKS]
 
 
 def store_release(commit: str) -> None:
