@@ -181,7 +181,7 @@ impl CorndogsService for FakeServer {
             task.auto_target_state = request.auto_target_state;
             task.timeout = request.timeout;
             task.payload = request.payload;
-            task.priority = request.priority;
+            task.priority = request.priority.unwrap_or(task.priority);
             task.attempt = request.attempt;
             task.worker = request.current_state;
         }
