@@ -32,10 +32,10 @@ def arrived(trial: Trial, uuid: str, state: str) -> dict[str, Any]:
 
 
 def older_server(trial: Trial) -> Gate:
-    """Returns a gate that hides the capability `stages`, and the stages of claimed tasks."""
+    """Returns a gate that hides the capabilities `stages` and `strict_bulk`, and the stages of claimed tasks."""
 
     def hide(response: Any) -> Any:
-        response.capabilities[:] = [name for name in response.capabilities if name != "stages"]
+        response.capabilities[:] = [name for name in response.capabilities if name not in ("stages", "strict_bulk")]
         return response
 
     def hide_in_stream(response: pb.WorkResponse) -> pb.WorkResponse:

@@ -163,7 +163,7 @@ export function Task({ name: uuid, may }) {
     <div class="row"><${Actions} found=${found.data} may=${may} done=${again} /><${ExternalLinks} task=${task} hasEnded=${status.isArchived || isDead} /></div>
     ${waiting && task.keepResult && !status.isSuspended && !isDead && may("work") && html`<${ManualResult} task=${task} done=${again} />`}
     ${!isCompleted && html`<${LastError} message=${task.lastError} details=${status.errorDetails} />`}
-    ${number(task.attempt) > 0 && html`<${TaskLog} uuid=${uuid} outcomes=${outcomes} mayRead=${may("look")} mayDelete=${may("operate")} />`}
+    ${number(task.attempt) > 0 && html`<${TaskLog} uuid=${uuid} outcomes=${outcomes} mayRead=${may("look")} mayDelete=${may("operate")} onDeleted=${again} />`}
     ${task.progress && html`<p class="progress"><b>${status.isInFlight ? "Progress" : "Last progress"}</b>${" "}
       <${Progress} ...${task.progress} /></p>`}
     <div class="arguments">${decoded || payload}</div>
