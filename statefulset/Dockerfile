@@ -33,7 +33,8 @@ COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certifica
 # A new volume gets this owner from the image.
 COPY --from=build --chown=65532:65532 /image/data /data
 USER 65532:65532
-# Any option that an operator sets overrides these defaults.
+# Any option that an operator sets overrides these defaults. With these addresses, the server starts only if CORNDOGS_ACCESS or
+# CORNDOGS_INSECURE_CLIENTS is set.
 ENV CORNDOGS_DEFAULTS="data-dir=/data listen=0.0.0.0:5080 http-listen=0.0.0.0:8080"
 VOLUME /data
 EXPOSE 5070 5080 5090 8080

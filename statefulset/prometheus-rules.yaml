@@ -180,8 +180,9 @@ groups:
         annotations:
           summary: A node of {{ $labels.job }} cannot reload {{ $labels.file }}.
           runbook: >-
-            The node still uses the file's previous content, so changes such as a revoked token have no effect, and it will fail at its next start.
-            Its log shows the error. Fix the file or its secret before any node restarts; the next successful reload resolves this alert.
+            A token file that is missing or invalid grants nothing, and so does a missing or empty access file, key set or client CA. In all other cases,
+            the node still uses the file's previous content. Its log shows the error. Fix the file or its secret, or remove its name from the access
+            file, before any node restarts.
       - alert: CorndogsBackupIsOld
         expr: |-
           time() - max by (namespace, job) (corndogs_last_backup_timestamp_seconds) > 108000

@@ -63,6 +63,8 @@ spec:
               value: "true"
             - name: CORNDOGS_CLUSTER_NAME
               value: corndogs/corndogs
+            - name: CORNDOGS_REMOTE_DASHBOARD
+              value: "false"
             - name: CORNDOGS_LISTEN
               value: 0.0.0.0:5080
             - name: CORNDOGS_PEER_LISTEN

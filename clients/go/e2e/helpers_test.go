@@ -181,7 +181,8 @@ func (l *logged) logger() *slog.Logger {
 
 // passTo passes calls on to a server, by HTTP/1.1.
 func passTo(t *testing.T, address string) http.Handler {
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: address})
+	// Rewrite adds no forwarding header, which a server without an access file would reject.
+	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(&url.URL{Scheme: "http", Host: address}) }}
 	transport := &http.Transport{}
 	t.Cleanup(transport.CloseIdleConnections)
 	proxy.Transport, proxy.ErrorLog = transport, slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)

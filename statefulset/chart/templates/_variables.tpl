@@ -13,9 +13,9 @@
     configMapKeyRef:
       name: {{ include "corndogs.membersConfigMap" . }}
       key: members
-{{- /* The name is not in CORNDOGS_DEFAULTS, where an earlier image would reject it. */}}
+{{- /* These names are not in CORNDOGS_DEFAULTS, where an earlier image would reject them. */}}
 {{- $clusterName := printf "%s/%s" .Release.Namespace .Release.Name | trunc 64 }}
-{{- range $name, $value := dict "cluster-name" $clusterName "auto-join" .Values.autoJoin "auto-replace" .Values.autoReplace "election-timeout" .Values.electionTimeout }}
+{{- range $name, $value := dict "cluster-name" $clusterName "remote-dashboard" "false" "auto-join" .Values.autoJoin "auto-replace" .Values.autoReplace "election-timeout" .Values.electionTimeout }}
 {{- if and $value (not (hasKey (default dict $.Values.options) $name)) }}
 - name: {{ include "corndogs.variable" $name }}
   value: {{ quote $value }}

@@ -1,12 +1,13 @@
-//! Authentication by certificate and JWT, remote callers, per-caller limits and the audit log (`docs/operations/authentication.md`).
+//! Authentication by certificate and JWT, per-caller limits and the audit log (`docs/operations/authentication.md`).
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use corndogs::proto::cluster::cluster_service_client::ClusterServiceClient;
-use corndogs::proto::cluster::{AuditRecord, AuditRequest, BackupRequest, WhoAmIRequest};
+use corndogs::proto::cluster::{AuditRecord, AuditRequest, BackupRequest};
 use corndogs::proto::v1alpha1::*;
 use futures::future::select_all;
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
@@ -58,24 +59,20 @@ async fn a_certificate_names_its_caller() {
     assert!(error.contains("token"), "{error}");
 }
 
-#[tokio::test]
-async fn a_stream_ends_before_its_jwt_does() {
+/// A server whose issuer has its keys in `file`, and a function that signs a JWT for an audience and a lifetime.
+async fn start_with_issuer(file: &Path) -> (Guarded, impl Fn(&str, i64) -> String + use<>) {
     let key = Ed25519KeyPair::generate_pkcs8(&ring::rand::SystemRandom::new()).unwrap();
     let public = Ed25519KeyPair::from_pkcs8(key.as_ref()).unwrap();
     let x = URL_SAFE_NO_PAD.encode(public.public_key());
     let keys = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "a", "x": x}]});
-    let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("keys.json");
-    fs::write(&file, keys.to_string()).unwrap();
+    fs::write(file, keys.to_string()).unwrap();
     let rules = format!(
         "[[issuer]]\nname = \"https://issuer\"\naudience = \"corndogs\"\nkeys = {file:?}\n\
          [[caller]]\nname = \"pods\"\nclaims = [{{ iss = \"https://issuer\", sub = \"worker\" }}]\n\
          may = [{}]\n",
         role("work", "mail")
     );
-    let guarded = Guarded::start(&rules).await;
-    let api = guarded.server.api().await;
-    let shown = |audience: &str, expires_in_s: i64| {
+    let sign = move |audience: &str, expires_in_s: i64| {
         let now_s = i64::try_from(now_ns() / 1_000_000_000).unwrap();
         let claims = json!({"iss": "https://issuer", "aud": audience, "sub": "worker", "exp": now_s + expires_in_s});
         let message = [json!({"alg": "EdDSA", "kid": "a"}), claims]
@@ -84,6 +81,46 @@ async fn a_stream_ends_before_its_jwt_does() {
         let signature = URL_SAFE_NO_PAD.encode(public.sign(message.as_bytes()));
         format!("{message}.{signature}")
     };
+    (Guarded::start(&rules).await, sign)
+}
+
+#[tokio::test]
+async fn withdrawn_key_file_revokes_its_jwts_also_after_a_restart() {
+    let check = async |rest: Option<&str>| {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("keys.json");
+        let (mut guarded, sign) = start_with_issuer(&file).await;
+        let jwt = sign("corndogs", 600);
+        let call = async |api: &Api| {
+            code(
+                &api.client
+                    .clone()
+                    .get_next_task(by(&jwt, claim("mail")))
+                    .await,
+            )
+        };
+        let api = guarded.server.api().await;
+        assert_eq!(call(&api).await, Code::Ok);
+        match rest {
+            Some(text) => fs::write(&file, text).unwrap(),
+            None => fs::remove_file(&file).unwrap(),
+        }
+        wait_until("the revocation", async || {
+            (call(&api).await == Code::Unauthenticated).then_some(())
+        })
+        .await;
+        guarded.server.kill();
+        let server = guarded.server.restart().await;
+        assert_eq!(call(&server.api().await).await, Code::Unauthenticated);
+    };
+    tokio::join!(check(None), check(Some("")), check(Some(r#"{"keys": []}"#)));
+}
+
+#[tokio::test]
+async fn a_stream_ends_before_its_jwt_does() {
+    let dir = tempfile::tempdir().unwrap();
+    let (guarded, shown) = start_with_issuer(&dir.path().join("keys.json")).await;
+    let api = guarded.server.api().await;
     let mut client = api.client.clone();
     for (audience, expires_in_s, word) in [("other", 600, "audience"), ("corndogs", -60, "expired")]
     {
@@ -98,40 +135,6 @@ async fn a_stream_ends_before_its_jwt_does() {
     worker
         .receive_until("the farewell", |worker| worker.is_leaving)
         .await;
-}
-
-#[tokio::test]
-async fn other_machines_only_submit_and_work_where_no_file_says_more() {
-    let server = Server::start_with(|mut setup| {
-        setup.is_public = true;
-        setup
-    })
-    .await;
-    let mut api = server.api().await;
-    let task = api.submit(SubmitTaskRequest::default()).await.unwrap();
-    assert_eq!(api.queues().await.unwrap().1, 1);
-    let claimed = api.claim(GetNextTaskRequest::default()).await.unwrap();
-    assert_eq!(claimed.unwrap().uuid, task.uuid);
-    let client = &mut api.client;
-    assert_denied(
-        client.list_tasks(ListTasksRequest::default()).await,
-        &["--access"],
-    );
-    assert_denied(
-        client.cancel_tasks(CancelTasksRequest::default()).await,
-        &["--access"],
-    );
-    let early = CleanUpTimedOutRequest {
-        at_time: i64::try_from(now_ns()).unwrap() + 3_600_000_000_000,
-        ..Default::default()
-    };
-    assert_denied(client.clean_up_timed_out(early).await, &["--access"]);
-    let mut cluster = cluster_at(server.grpc).await;
-    assert_denied(cluster.backup(BackupRequest {}).await, &["--access"]);
-    assert!(server.stderr().contains("--access FILE"));
-    let mut cluster = cluster_at(server.grpc).await;
-    let me = cluster.who_am_i(WhoAmIRequest {}).await.unwrap();
-    assert!(me.into_inner().is_unguarded);
 }
 
 #[tokio::test]

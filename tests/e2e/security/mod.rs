@@ -3,6 +3,7 @@
 pub mod access;
 pub mod callers;
 mod guessed_keys;
+mod listeners;
 pub mod reloads;
 pub mod teams;
 pub mod tls;

@@ -283,16 +283,8 @@ async fn figures_are_for_those_who_may_see_them() {
     assert_eq!(http_get(server.http, "/metrics").await.unwrap().0, 200);
     assert_eq!(http_get(server.grpc, "/readyz").await.unwrap().0, 200);
 
-    // Without a file, it depends on who reaches the address.
     let local = Server::start().await;
     assert_eq!(http_get(local.grpc, "/metrics").await.unwrap().0, 200);
-    let public = Server::start_with(|mut setup| {
-        setup.is_public = true;
-        setup
-    });
-    let public = public.await;
-    assert_eq!(http_get(public.grpc, "/metrics").await.unwrap().0, 403);
-    assert_eq!(http_get(public.http, "/metrics").await.unwrap().0, 200);
 }
 
 /// Runs a client command in the name of a caller, and returns whether it succeeded, and all that it said.

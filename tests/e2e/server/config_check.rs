@@ -106,13 +106,16 @@ fn missing_files_fail_the_check_unless_they_are_allowed() {
     for (flags, code) in [
         ("--config absent", 2),
         ("--access absent", 1),
-        ("--access access", 1),
         ("--tls-cert absent --tls-key absent", 1),
         (secret.as_str(), 1),
     ] {
         files.expect(flags, code, "No such file");
         let allowed = format!("--allow-missing-files {flags}");
         files.expect(&allowed, 0, "must exist when the node starts");
+    }
+    for files in [files, Files::new(&[("access", RULES), ("token", "")])] {
+        files.expect("--access access", 1, "token_files");
+        files.expect("--allow-missing-files --access access", 0, "grants nothing");
     }
 }
 

@@ -118,6 +118,11 @@ async fn nobody_else_can_look_into_a_new_directory() {
     assert!(!server.stderr().contains("all users of this machine"));
     server.kill();
     fs::set_permissions(server.data_dir(), Permissions::from_mode(0o755)).unwrap();
+    let mut server = server.restart().await;
+    assert!(!server.stderr().contains("all users of this machine"));
+    server.kill();
+    let data = server.data_dir().join("group-0");
+    fs::set_permissions(data, Permissions::from_mode(0o755)).unwrap();
     let server = server.restart().await;
     assert!(server.stderr().contains("chmod 700"), "{}", server.stderr());
     assert_eq!(mode(server.data_dir()), 0o755, "it was changed");

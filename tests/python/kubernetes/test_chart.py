@@ -358,6 +358,12 @@ def test_tls_files_are_where_the_options_say():
     assert {name for name in only_peers if "TLS" in name} == {name for name in files if "PEER" in name}
 
 
+def test_http_port_serves_other_pods_only_probes_and_metrics_unless_an_option_opens_it():
+    assert environment_of(documents())["CORNDOGS_REMOTE_DASHBOARD"] == "false"
+    opened = container(documents({"options": {"remote-dashboard": True}}))["env"]
+    assert [one["value"] for one in opened if one["name"] == "CORNDOGS_REMOTE_DASHBOARD"] == ["true"]
+
+
 def test_cluster_is_named_after_its_release_unless_an_option_names_it():
     variables = environment_of(documents(release="jobs", namespace="staging"))
     assert variables["CORNDOGS_CLUSTER_NAME"] == "staging/jobs"
@@ -472,6 +478,20 @@ def test_the_image_is_what_the_chart_expects():
     assert "VOLUME /data" in dockerfile() and environment_of(docs)["CORNDOGS_DATA_DIR"] == "/data"
     version = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(encoding="utf-8"), re.MULTILINE)[1]
     assert container(docs)["image"] == f"corndogs:{version}"
+
+
+def test_image_starts_only_with_an_access_file_or_the_documented_variable():
+    [defaults] = re.findall(r'^ENV CORNDOGS_DEFAULTS="(.*)"$', dockerfile(), re.MULTILINE)
+    guide = (ROOT / "docs" / "operations" / "install.md").read_text(encoding="utf-8")
+    documented = dict(re.findall(r"^docker run .* -e (\w+)=(\S+)", guide, re.MULTILINE))
+
+    def check(**variables):
+        variables = environment(CORNDOGS_DEFAULTS=defaults, **variables)
+        return subprocess.run([BINARY, "run", "--check"], env=variables, capture_output=True, text=True, check=False)
+
+    refused = check()
+    assert refused.returncode == 2 and "CORNDOGS_ACCESS" in refused.stderr and "CORNDOGS_INSECURE_CLIENTS" in refused.stderr
+    assert check(**documented).returncode == 0
 
 
 def test_the_image_gets_all_that_cargo_needs():

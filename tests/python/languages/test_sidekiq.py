@@ -173,7 +173,8 @@ def test_running_jobs_survive_a_shutdown_and_a_kill(connected, major):
 
 
 @pytest.mark.parametrize("language", ["nginx", "haproxy"])
-def test_jobs_run_through_the_documented_proxy(server, app, language):
+def test_jobs_run_through_the_documented_proxy(start, app, language):
+    server = start("--insecure-clients", "true")
     (app.home / "go").touch()
     with documented(language, server.port) as (_, http1):
         app.variables["CORNDOGS_ADDRESS"] = f"127.0.0.1:{http1}"

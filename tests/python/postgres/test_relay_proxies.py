@@ -12,6 +12,14 @@ from relays import claim_all, refused_rows, uuids
 from servers import PATIENCE, Server
 
 
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    """A server that accepts forwarded requests."""
+    server = Server(tmp_path_factory.mktemp("shared"), "--insecure-clients", "true")
+    yield server
+    assert server.stop() == 0
+
+
 @pytest.mark.parametrize("settings", ["", "client_max_body_size 100k;"])
 def test_size_limit_of_a_proxy_rejects_only_oversized_rows(
     settings: str, launch, outbox: str, shared: Server, queue: str

@@ -37,7 +37,7 @@ pub fn base_config(id: u64, listed: u64) -> Config {
     let at = |port| SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
     Config {
         data_dir: with_world(|world| world.nodes[&id].dir.clone()),
-        // Clients may do everything, as if they were on the node's machine.
+        insecure_clients: true,
         listen: SocketAddr::from((Ipv4Addr::LOCALHOST, PORT)),
         cluster: Some(ClusterConfig {
             node_id: id,

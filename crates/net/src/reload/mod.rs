@@ -4,7 +4,6 @@ mod named_file;
 #[cfg(test)]
 mod tests;
 
-use std::cell::RefCell;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +18,11 @@ pub use named_file::{
 /// The minimum interval between checks of the files.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-type ParseFn<T> = dyn Fn(&[Vec<u8>], &IncludedFiles) -> Result<T, FileError> + Send + Sync;
+type ParseFn<T> = dyn Fn(&[Vec<u8>]) -> Result<T, FileError> + Send + Sync;
 /// Rejects a new value (the second argument) that is worse than the current one.
 type ValidateUpdateFn<T> = fn(&T, &T) -> Result<(), FileError>;
+/// Returns the value that grants nothing, if the error revokes what the files granted.
+type RevokeFn<T> = dyn Fn(&FileError) -> Option<T> + Send + Sync;
 
 /// A value built from the most recent valid contents of some files.
 ///
@@ -33,6 +34,7 @@ pub struct Reloadable<T> {
     files: Vec<NamedFile>,
     make: Box<ParseFn<T>>,
     compare: ValidateUpdateFn<T>,
+    revoke: Box<RevokeFn<T>>,
     state: Mutex<ReloadState<T>>,
     /// Held during a check, so that a hung disk blocks one thread instead of another one every second.
     looking: Mutex<()>,
@@ -40,31 +42,15 @@ pub struct Reloadable<T> {
 
 struct ReloadState<T> {
     current: Arc<T>,
-    /// The files that `current` was built from, with their contents at that time.
-    sources: Arc<Vec<Source>>,
+    /// The most recent valid contents of the files.
+    contents: Arc<Vec<Vec<u8>>>,
+    /// Whether `current` grants nothing, instead of being built from `contents`.
+    is_revoked: bool,
     /// The files whose changes the most recent check could not apply.
     failed: Vec<PathBuf>,
     looked_at: Duration,
-    /// The text of the most recent warning; cleared when the files are valid again.
+    /// The text of the most recent error; cleared when the files are valid again.
     complaint: Option<String>,
-}
-
-type Source = (NamedFile, Vec<u8>);
-
-/// Reads the files that another file refers to, and records them so that their changes also cause a reload.
-#[derive(Default)]
-pub struct IncludedFiles(RefCell<Vec<Source>>);
-
-impl IncludedFiles {
-    /// Reads a file's current contents.
-    ///
-    /// # Errors
-    /// If the file can't be read.
-    pub fn read(&self, file: &NamedFile) -> Result<Vec<u8>, FileError> {
-        let contents = file.read()?;
-        self.0.borrow_mut().push((file.clone(), contents.clone()));
-        Ok(contents)
-    }
 }
 
 impl<T: Send + Sync + 'static> Reloadable<T> {
@@ -90,44 +76,50 @@ impl<T: Send + Sync + 'static> Reloadable<T> {
         make: impl Fn(&[Vec<u8>]) -> Result<T, FileError> + Send + Sync + 'static,
         compare: ValidateUpdateFn<T>,
     ) -> Result<Arc<Self>, FileError> {
-        let make = move |contents: &[Vec<u8>], _: &IncludedFiles| make(contents);
-        Self::new(what, files, Box::new(make), compare)
+        Self::load_revocable(what, files, make, compare, |_| None).map(|(loaded, _)| loaded)
     }
 
-    /// Like `load`, for files that refer to others. `make` reads those through its second argument.
+    /// Like `load_with_validator`, for files that grant access, so that deleting one revokes what it granted.
+    ///
+    /// An error for which `revoke` returns a value replaces the current value with that one, until the files are valid
+    /// again. Two consecutive checks must find the error, because an editor removes or truncates a file while it saves.
+    /// If the files already have such an error, it is returned with the revoked value.
     ///
     /// # Errors
-    /// If a file can't be read or used.
-    pub fn load_with_includes(
+    /// Any other problem with the files.
+    pub fn load_revocable(
         what: &'static str,
         files: Vec<NamedFile>,
-        make: impl Fn(&[Vec<u8>], &IncludedFiles) -> Result<T, FileError> + Send + Sync + 'static,
-    ) -> Result<Arc<Self>, FileError> {
-        Self::new(what, files, Box::new(make), |_, _| Ok(()))
-    }
-
-    fn new(
-        what: &'static str,
-        files: Vec<NamedFile>,
-        make: Box<ParseFn<T>>,
+        make: impl Fn(&[Vec<u8>]) -> Result<T, FileError> + Send + Sync + 'static,
         compare: ValidateUpdateFn<T>,
-    ) -> Result<Arc<Self>, FileError> {
-        let (value, sources) = build(&files, &*make)?;
+        revoke: impl Fn(&FileError) -> Option<T> + Send + Sync + 'static,
+    ) -> Result<(Arc<Self>, Option<FileError>), FileError> {
+        let (value, contents, problem) = match build(&files, &make) {
+            Ok((value, contents)) => (value, contents, None),
+            Err(error) => match revoke(&error) {
+                Some(nothing) => (nothing, Vec::new(), Some(error)),
+                None => return Err(error),
+            },
+        };
+        let failed = files.iter().filter(|_| problem.is_some());
         let state = ReloadState {
             current: Arc::new(value),
-            sources: Arc::new(sources),
-            failed: Vec::new(),
+            contents: Arc::new(contents),
+            is_revoked: problem.is_some(),
+            failed: failed.map(|file| file.path.clone()).collect(),
             looked_at: clock::monotonic(),
             complaint: None,
         };
-        Ok(Arc::new(Self {
+        let loaded = Self {
             what,
             files,
-            make,
+            make: Box::new(make),
             compare,
+            revoke: Box::new(revoke),
             state: Mutex::new(state),
             looking: Mutex::new(()),
-        }))
+        };
+        Ok((Arc::new(loaded), problem))
     }
 
     /// Returns the current value. If a check is due, the files are read first.
@@ -156,7 +148,7 @@ impl<T: Send + Sync + 'static> Reloadable<T> {
     /// Each file in use, and whether the most recent check found a change in it that could not be applied.
     pub fn reload_failures(&self) -> Vec<(PathBuf, bool)> {
         let state = self.state.lock();
-        let paths = state.sources.iter().map(|(file, _)| &file.path);
+        let paths = self.files.iter().map(|file| &file.path);
         paths
             .map(|path| (path.clone(), state.failed.contains(path)))
             .collect()
@@ -188,39 +180,52 @@ impl<T: Send + Sync + 'static> Reloadable<T> {
 
     /// Rebuilds the value if the files have changed and are valid.
     fn refresh(&self) {
-        let sources = self.state.lock().sources.clone();
-        let changed: Vec<PathBuf> = sources
-            .iter()
-            .filter(|(file, used)| !file.read().is_ok_and(|found| found == *used))
-            .map(|(file, _)| file.path.clone())
+        let (used, is_revoked) = {
+            let state = self.state.lock();
+            (state.contents.clone(), state.is_revoked)
+        };
+        let files = self.files.iter().enumerate();
+        let changed: Vec<PathBuf> = files
+            .filter(|(at, file)| !file.read().is_ok_and(|found| used.get(*at) == Some(&found)))
+            .map(|(_, file)| file.path.clone())
             .collect();
-        let made = (!changed.is_empty()).then(|| self.rebuild()).transpose();
+        let is_stale = is_revoked || !changed.is_empty();
+        let made = is_stale.then(|| self.rebuild()).transpose();
         let mut state = self.state.lock();
         state.failed = if made.is_err() { changed } else { Vec::new() };
         match made {
             Ok(None) => state.complaint = None,
-            Ok(Some((made, sources))) => {
+            Ok(Some((made, contents))) => {
                 state.current = Arc::new(made);
-                state.sources = Arc::new(sources);
-                state.complaint = None;
+                state.contents = Arc::new(contents);
+                (state.is_revoked, state.complaint) = (false, None);
                 let (what, files) = (self.what, self.joined_paths());
                 tracing::info!(files, "reloaded {what}");
             }
-            Err(error) => {
-                let complaint = Some(error.to_string());
-                if state.complaint != complaint {
-                    let what = self.what;
-                    tracing::warn!(%error, "cannot reload {what}; the previous version remains in use");
-                    state.complaint = complaint;
-                }
-            }
+            Err(error) => self.record_error(&mut state, &error),
         }
     }
 
-    fn rebuild(&self) -> Result<(T, Vec<Source>), FileError> {
-        let (value, sources) = build(&self.files, &*self.make)?;
+    fn record_error(&self, state: &mut ReloadState<T>, error: &FileError) {
+        let (what, complaint) = (self.what, Some(error.to_string()));
+        let is_repeated = state.complaint == complaint;
+        state.complaint = complaint;
+        match (self.revoke)(error) {
+            Some(nothing) if is_repeated && !state.is_revoked => {
+                (state.current, state.is_revoked) = (Arc::new(nothing), true);
+                tracing::warn!(%error, "revoked {what}; the file grants nothing until it is valid again");
+            }
+            None if !is_repeated => {
+                tracing::warn!(%error, "cannot reload {what}; the previous version remains in use");
+            }
+            _ => {}
+        }
+    }
+
+    fn rebuild(&self) -> Result<(T, Vec<Vec<u8>>), FileError> {
+        let (value, contents) = build(&self.files, &*self.make)?;
         (self.compare)(&self.cached(), &value)?;
-        Ok((value, sources))
+        Ok((value, contents))
     }
 
     fn joined_paths(&self) -> String {
@@ -232,12 +237,12 @@ impl<T: Send + Sync + 'static> Reloadable<T> {
     }
 }
 
-/// Builds a value, and returns it with all files that were read for it.
-fn build<T>(files: &[NamedFile], make: &ParseFn<T>) -> Result<(T, Vec<Source>), FileError> {
+/// Builds a value, and returns it with the contents of the files.
+fn build<T>(
+    files: &[NamedFile],
+    make: impl Fn(&[Vec<u8>]) -> Result<T, FileError>,
+) -> Result<(T, Vec<Vec<u8>>), FileError> {
     let contents: Result<Vec<_>, _> = files.iter().map(NamedFile::read).collect();
     let contents = contents?;
-    let included = IncludedFiles::default();
-    let value = make(&contents, &included)?;
-    let own = files.iter().cloned().zip(contents);
-    Ok((value, own.chain(included.0.into_inner()).collect()))
+    Ok((make(&contents)?, contents))
 }

@@ -130,6 +130,14 @@ pub enum FileError {
         /// What was expected.
         reason: String,
     },
+    /// A file that grants access lists no credential.
+    #[error("{file}: {reason}")]
+    Empty {
+        /// The file.
+        file: NamedFile,
+        /// What was expected.
+        reason: String,
+    },
     /// The key does not match the certificate.
     #[error("{key}: the key does not match the certificate in {:?} ({})", cert.path, cert.origin)]
     Mismatch {
@@ -146,6 +154,23 @@ impl FileError {
         Self::Invalid {
             file: file.clone(),
             reason: reason.into(),
+        }
+    }
+
+    /// Creates the error for a file that lists no credential.
+    pub fn empty(file: &NamedFile, reason: impl Into<String>) -> Self {
+        Self::Empty {
+            file: file.clone(),
+            reason: reason.into(),
+        }
+    }
+
+    /// Whether this file was deleted or emptied, which withdraws the credentials in it.
+    pub fn withdraws(&self, withdrawn: &NamedFile) -> bool {
+        match self {
+            Self::Read { file, .. } => file == withdrawn && self.is_not_found(),
+            Self::Empty { file, .. } => file == withdrawn,
+            _ => false,
         }
     }
 

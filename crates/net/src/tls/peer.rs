@@ -28,7 +28,7 @@ impl PeerTls {
     pub fn load(files: &PeerFiles) -> Result<Self, FileError> {
         Ok(match files {
             PeerFiles::Certificate(files) => Self {
-                server: ServerTls::load(&files.to_server_files())?,
+                server: ServerTls::load_for_peers(&files.to_server_files())?,
                 client: ClientTls::load(&files.to_client_files())?,
                 has_certificates: true,
             },

@@ -120,10 +120,11 @@ pub(super) fn parse_certificates(
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&normalize_pem(text)).collect();
     let found = found.map_err(|error| FileError::invalid(file, format!("invalid PEM: {error}")))?;
     if found.is_empty() {
-        return Err(FileError::invalid(
-            file,
-            "must contain a certificate in PEM format",
-        ));
+        let reason = "must contain a certificate in PEM format";
+        return Err(match text.trim_ascii().is_empty() {
+            true => FileError::empty(file, reason),
+            false => FileError::invalid(file, reason),
+        });
     }
     for certificate in &found {
         ParsedCertificate::try_from(certificate)

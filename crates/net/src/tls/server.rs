@@ -37,8 +37,10 @@ pub struct ServerTls {
 }
 
 /// The configuration built from the most recently loaded files.
+#[derive(Default)]
 struct LoadedConfig {
-    config: Arc<ServerConfig>,
+    /// `None` while the client CA is withdrawn, so that no client is accepted.
+    config: Option<Arc<ServerConfig>>,
     /// The verifier for client certificates; `None` if clients are not authenticated.
     accepts: Option<Arc<dyn ClientCertVerifier>>,
     /// None without a certificate.
@@ -48,55 +50,63 @@ struct LoadedConfig {
     renewal_overdue_s: Option<u64>,
 }
 
+impl LoadedConfig {
+    fn parse(files: &ServerFiles, contents: &[Vec<u8>]) -> Result<Self, FileError> {
+        let (cert, key) = (&files.cert, &files.key);
+        let [chain, secret, bundle @ ..] = contents else {
+            return Err(FileError::invalid(cert, "some TLS files are missing"));
+        };
+        let certificates = pem::parse_certificates(cert, chain)?;
+        let ca = files.client_ca.as_ref().zip(bundle.first());
+        let accepts = ca
+            .map(|(file, bundle)| client_verifier(file, bundle))
+            .transpose()?;
+        let config = build_config((cert, chain), (key, secret), accepts.clone())?;
+        Ok(Self {
+            config: Some(Arc::new(config)),
+            accepts,
+            ends_s: x509::chain_expiry_s(&certificates),
+            renewal_overdue_s: x509::renewal_overdue_s(&certificates),
+            shown: LocalCertificate::from_chain(cert, certificates),
+        })
+    }
+}
+
 impl ServerTls {
-    /// Reads the files.
+    /// Reads the files for serving clients. Deleting or emptying the client CA later rejects all clients.
     ///
     /// # Errors
     /// If one can't be used; the error names the option and the file.
     pub fn load(files: &ServerFiles) -> Result<Self, FileError> {
-        let [cert, key] = [files.cert.clone(), files.key.clone()];
-        let client_ca = files.client_ca.clone();
-        let all = [&cert, &key].into_iter().chain(&client_ca);
-        let all: Vec<NamedFile> = all.cloned().collect();
-        let make = move |contents: &[Vec<u8>]| {
-            let [chain, secret, bundle @ ..] = contents else {
-                return Err(FileError::invalid(&cert, "some TLS files are missing"));
-            };
-            let ca = client_ca.as_ref().zip(bundle.first().map(Vec::as_slice));
-            let certificates = pem::parse_certificates(&cert, chain)?;
-            let accepts = ca
-                .map(|(file, bundle)| client_verifier(file, bundle))
-                .transpose()?;
-            Ok(LoadedConfig {
-                config: Arc::new(build_config(
-                    (&cert, chain),
-                    (&key, secret),
-                    accepts.clone(),
-                )?),
-                accepts,
-                ends_s: x509::chain_expiry_s(&certificates),
-                renewal_overdue_s: x509::renewal_overdue_s(&certificates),
-                shown: LocalCertificate::from_chain(&cert, certificates),
-            })
-        };
+        Self::load_with(files, files.client_ca.clone())
+    }
+
+    /// Reads the files for serving peers. A deleted CA stays in use, because the cluster would lose its quorum.
+    pub(super) fn load_for_peers(files: &ServerFiles) -> Result<Self, FileError> {
+        Self::load_with(files, None)
+    }
+
+    fn load_with(files: &ServerFiles, revocable: Option<NamedFile>) -> Result<Self, FileError> {
+        let all = [&files.cert, &files.key].into_iter();
+        let all = all.chain(&files.client_ca).cloned().collect();
+        let files = files.clone();
+        let make = move |contents: &[Vec<u8>]| LoadedConfig::parse(&files, contents);
         let compare = |old: &LoadedConfig, new: &LoadedConfig| {
             LocalCertificate::check_replacement(&old.shown, &new.shown)
         };
-        let loaded = Reloadable::load_with_validator("TLS files", all, make, compare)?;
-        if let Some(error) = loaded
-            .cached()
-            .shown
-            .as_ref()
-            .and_then(LocalCertificate::validity_error)
-        {
+        let revoke = move |error: &FileError| {
+            let is_withdrawn = revocable.as_ref().is_some_and(|ca| error.withdraws(ca));
+            is_withdrawn.then(LoadedConfig::default)
+        };
+        let (loaded, problem) =
+            Reloadable::load_revocable("TLS files", all, make, compare, revoke)?;
+        problem.map_or(Ok(()), Err)?;
+        let first = loaded.cached();
+        let shown = first.shown.as_ref();
+        if let Some(error) = shown.and_then(LocalCertificate::validity_error) {
             tracing::warn!(%error, "clients and peers will reject this node until its certificate is renewed");
         }
-        if let Some(error) = loaded
-            .cached()
-            .shown
-            .as_ref()
-            .and_then(LocalCertificate::ca_warning)
-        {
+        if let Some(error) = shown.and_then(LocalCertificate::ca_warning) {
             tracing::warn!(%error, "the corndogs CLI and other Rust clients will reject this node's certificate");
         }
         Ok(Self { loaded })
@@ -110,7 +120,7 @@ impl ServerTls {
         let loaded = secret::load_reloadable(file, |file, text| {
             let (config, accepts) = secret::server_config(file, text)?;
             Ok(LoadedConfig {
-                config: Arc::new(config),
+                config: Some(Arc::new(config)),
                 accepts: Some(accepts),
                 shown: None,
                 ends_s: None,
@@ -126,7 +136,9 @@ impl ServerTls {
     /// If the client disconnects, violates the protocol, doesn't present a required certificate, or is too slow.
     pub async fn accept(&self, tcp: TcpStream) -> io::Result<TlsStream> {
         with_handshake_timeout(async {
-            let acceptor = TlsAcceptor::from(self.loaded.current().await.config.clone());
+            let config = self.loaded.current().await.config.clone();
+            let withdrawn = || io::Error::other("the client CA file is missing or empty");
+            let acceptor = TlsAcceptor::from(config.ok_or_else(withdrawn)?);
             match acceptor.accept(tcp).into_fallible().await {
                 Ok(stream) => Ok(TlsStream::new(stream.into())),
                 Err((error, tcp)) => {
@@ -158,7 +170,9 @@ impl ServerTls {
             }
             let now = UnixTime::since_unix_epoch(now);
             let accepts = newest.accepts.as_ref();
-            if accepts.is_some_and(|by| by.verify_client_cert(own, others, now).is_err()) {
+            let is_rejected =
+                accepts.is_some_and(|by| by.verify_client_cert(own, others, now).is_err());
+            if is_rejected || newest.config.is_none() {
                 return;
             }
             checked = newest;

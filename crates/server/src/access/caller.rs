@@ -54,18 +54,13 @@ impl Caller {
 
     /// A caller with every permission.
     pub fn unrestricted() -> Self {
-        Self::anonymous(vec![Role::Admin])
-    }
-
-    /// An anonymous caller with these roles on all queues, for a server without an access file.
-    pub(super) fn anonymous(roles: Vec<Role>) -> Self {
         let everywhere = Grant {
-            roles,
+            roles: vec![Role::Admin],
             queues: vec![QueuePattern::parse("*")],
             except: Vec::new(),
         };
         Self::new(
-            Err(AccessDenied::NoRules),
+            Err(AccessDenied::NoToken),
             vec![everywhere],
             CallerLimits::default(),
         )

@@ -26,14 +26,27 @@ pub struct ClientInfo {
 /// The access policy of an address that the server listens on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListenerPolicy {
-    /// Whether the address is reachable only from this machine.
-    pub is_local: bool,
+    /// The requests whose host name is checked.
+    pub hosts: HostCheck,
+    /// Whether other machines get more than probes and metrics.
+    pub has_remote_api: bool,
     /// Whether this is the `--admin-listen` address, or that option is unset.
     pub has_controls: bool,
     /// Whether statistics and probes are available to every client at this address.
     pub is_for_operators: bool,
     /// Whether clients must authenticate.
     pub needs: AuthRequirement,
+}
+
+/// The requests that must name this machine as their host, because their callers are trusted for reaching the address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HostCheck {
+    /// None.
+    Off,
+    /// Those of browsers, unless they have a credential.
+    Browsers,
+    /// All except probes, and they must not have passed a proxy.
+    All,
 }
 
 /// When a caller must authenticate.
@@ -106,7 +119,8 @@ impl ClientInfo {
     /// A client on this machine, without a certificate.
     pub fn local() -> Self {
         let door = ListenerPolicy {
-            is_local: true,
+            hosts: HostCheck::All,
+            has_remote_api: true,
             has_controls: true,
             is_for_operators: false,
             needs: AuthRequirement::Sometimes,
@@ -152,15 +166,11 @@ impl AccessRules {
         }
         let mut certified = visitor.names.iter();
         let certified = certified.find_map(|name| self.by_certificate.get(name));
-        match visitor.door.needs {
-            AuthRequirement::Name if certified.is_none() => return Err(AccessDenied::OtherName),
-            AuthRequirement::Always if certified.is_none() => return Err(AccessDenied::NoToken),
-            _ => {}
+        match (certified, visitor.door.needs) {
+            (Some(caller), _) => Ok(caller.clone()),
+            (None, AuthRequirement::Name) => Err(AccessDenied::OtherName),
+            (None, AuthRequirement::Always) => Err(AccessDenied::NoToken),
+            (None, AuthRequirement::Sometimes) => Ok(self.anybody.clone()),
         }
-        Ok(match (certified, visitor.door.is_local) {
-            (Some(caller), _) => caller.clone(),
-            (None, true) => self.local.clone(),
-            (None, false) => self.anybody.clone(),
-        })
     }
 }

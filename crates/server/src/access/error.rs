@@ -8,10 +8,9 @@ pub const KEYS_UNAVAILABLE: &str = "the signing keys of the JWT issuer are unava
 /// The reason why a call is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessDenied {
-    /// There is no access file, and the caller is on another machine.
+    /// The access file was deleted or emptied. Clients retry, because another node may have it.
     #[error(
-        "permission denied: without an access file, remote clients may only submit and process tasks; grant more roles with \
-         --access FILE (see docs/operations/authentication.md)"
+        "this node's access file is missing or has no credentials, so it accepts no calls; nothing was done"
     )]
     NoRules,
     /// The operation requires a token. The dashboard matches the first four words in stored audit records.

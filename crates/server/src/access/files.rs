@@ -1,5 +1,6 @@
 //! Reads the files that an access file refers to: token files and the keys of JWT issuers.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -7,13 +8,11 @@ use super::discovery::{Discovery, KeySource};
 use super::issuer_entry::KeysEntry;
 use super::jwt::Keys;
 use super::keys::IssuerKeys;
-use super::rules::AccessRules;
+use super::rules::{AccessRules, TokenFile};
 use super::rules_file;
 use super::token::{self, Digest};
-use crate::reload::{FileError, IncludedFiles, NamedFile, Reloadable};
+use crate::reload::{FileError, NamedFile, Reloadable};
 use crate::tls::check_certificate_file;
-
-const ISSUER_KEYS: &str = "JWT issuer keys";
 
 /// How a file that doesn't exist is treated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +21,8 @@ pub enum MissingFiles {
     Reject,
     /// It causes a warning. Only for checks, because the result is incomplete.
     Allow,
+    /// A file with tokens or keys grants nothing, and any other is an error. This is how a node treats them.
+    GrantNothing,
 }
 
 impl MissingFiles {
@@ -40,34 +41,39 @@ impl MissingFiles {
             other => other.map(Some),
         }
     }
+
+    /// Decides whether a file with tokens or keys may grant nothing, because of this problem.
+    fn tolerate(self, problem: Option<FileError>) -> Result<(), FileError> {
+        let Some(error) = problem else { return Ok(()) };
+        let is_withdrawn = error.is_not_found() || matches!(error, FileError::Empty { .. });
+        if self == Self::Reject || (self == Self::Allow && !is_withdrawn) {
+            return Err(error);
+        }
+        tracing::warn!("{error}; the file grants nothing");
+        Ok(())
+    }
 }
 
-/// Parses the text of the file `access`, and reads the files that it refers to. Token files are recorded in `included`.
+/// Parses the text of the file `access`, and reads the files that it refers to.
 ///
 /// # Errors
 /// A description of the problem and its location.
 pub fn load_rules(
     access: &NamedFile,
     text: &[u8],
-    included: &IncludedFiles,
     missing: MissingFiles,
 ) -> Result<AccessRules, String> {
-    load_rules_with(access, text, included, missing, &Discovery::default())
+    load_rules_with(access, text, missing, &Discovery::default())
 }
 
 /// Like [`load_rules`], but issuers share their discovered keys with earlier versions of the rules.
 pub(super) fn load_rules_with(
     access: &NamedFile,
     text: &[u8],
-    included: &IncludedFiles,
     missing: MissingFiles,
     discovery: &Discovery,
 ) -> Result<AccessRules, String> {
     let text = std::str::from_utf8(text).map_err(|error| error.to_string())?;
-    let key_file = |name: &str| match missing.apply(load_issuer_keys(access, name))? {
-        Some(keys) => Ok(keys),
-        None => Reloadable::load(ISSUER_KEYS, Vec::new(), |_| Ok(IssuerKeys::default())),
-    };
     let named = |setting: &str, name: Option<&str>| {
         name.map(|name| NamedFile {
             origin: setting.to_owned(),
@@ -75,7 +81,7 @@ pub(super) fn load_rules_with(
         })
     };
     let keys = |entry: KeysEntry| match entry {
-        KeysEntry::File(name) => key_file(name)
+        KeysEntry::File(name) => load_issuer_keys(access, name, missing)
             .map(Keys::File)
             .map_err(|error| error.to_string()),
         KeysEntry::Discovered {
@@ -94,11 +100,7 @@ pub(super) fn load_rules_with(
             Ok(Keys::Discovered(discovery.keys_of(source)))
         }
     };
-    let tokens = |name: &str| {
-        let loaded = missing.apply(load_tokens(access, name, included));
-        loaded.map(Option::unwrap_or_default)
-    };
-    rules_file::parse(text, &keys, &tokens)
+    rules_file::parse(text, &keys, &|name| load_tokens(access, name, missing))
 }
 
 fn check_source(source: &KeySource, missing: MissingFiles) -> Result<(), String> {
@@ -118,23 +120,34 @@ fn directory_of(access: &NamedFile) -> &Path {
 fn load_issuer_keys(
     access: &NamedFile,
     name: &str,
+    missing: MissingFiles,
 ) -> Result<Arc<Reloadable<IssuerKeys>>, FileError> {
     let file = NamedFile {
         origin: format!("{}: keys", access.path.display()),
         path: directory_of(access).join(name),
     };
-    let blamed = file.clone();
-    Reloadable::load(ISSUER_KEYS, vec![file], move |contents| {
+    let [blamed, watched] = [file.clone(), file.clone()];
+    let make = move |contents: &[Vec<u8>]| {
         let text = contents.first().map_or(&[][..], Vec::as_slice);
-        IssuerKeys::parse(text).map_err(|reason| FileError::invalid(&blamed, reason))
-    })
+        IssuerKeys::parse(text).map_err(|reason| {
+            match text.trim_ascii().is_empty() || IssuerKeys::parse_possibly_empty(text).is_some() {
+                true => FileError::empty(&blamed, reason),
+                false => FileError::invalid(&blamed, reason),
+            }
+        })
+    };
+    let revoke = move |error: &FileError| error.withdraws(&watched).then(IssuerKeys::default);
+    let (keys, problem) =
+        Reloadable::load_revocable("JWT issuer keys", vec![file], make, |_, _| Ok(()), revoke)?;
+    missing.tolerate(problem)?;
+    Ok(keys)
 }
 
 fn load_tokens(
     access: &NamedFile,
     name: &str,
-    included: &IncludedFiles,
-) -> Result<Vec<Digest>, FileError> {
+    missing: MissingFiles,
+) -> Result<TokenFile, FileError> {
     let as_written = NamedFile {
         origin: "token_files".to_owned(),
         path: name.into(),
@@ -143,15 +156,40 @@ fn load_tokens(
         path: directory_of(access).join(name),
         ..as_written.clone()
     };
-    let text = included.read(&file).map_err(|error| match error {
-        // A token in place of a name is recognized, and hidden, only without the directory.
-        FileError::Read { source, .. } if as_written.may_be_secret() && !file.path.exists() => {
-            FileError::Read {
-                file: as_written,
-                source,
-            }
+    // A token in place of a name is recognized, and hidden, only without the directory.
+    let is_hidden = as_written.may_be_secret() && !file.path.exists();
+    let reported_as = if is_hidden { access } else { &file }.path.clone();
+    let hide = |error: FileError| match error {
+        FileError::Read { source, .. } if is_hidden => {
+            let file = as_written.clone();
+            FileError::Read { file, source }
         }
         other => other,
-    })?;
-    token::parse_file(&text).map_err(|reason| FileError::invalid(&file, reason))
+    };
+    let blamed = file.clone();
+    let make = move |contents: &[Vec<u8>]| parse_tokens(&blamed, &contents.concat());
+    let revoke = |error: &FileError| (!is_transient(error)).then(Vec::new);
+    let loaded = Reloadable::load_revocable("tokens", vec![file], make, |_, _| Ok(()), revoke);
+    let (digests, problem) = loaded.map_err(hide)?;
+    missing.tolerate(problem.map(hide))?;
+    Ok(TokenFile {
+        reported_as,
+        digests,
+    })
+}
+
+fn parse_tokens(file: &NamedFile, text: &[u8]) -> Result<Vec<Digest>, FileError> {
+    let digests = token::parse_file(text).map_err(|reason| FileError::invalid(file, reason))?;
+    let reason = "the file contains no token; generate one with `corndogs access token FILE`";
+    match digests.is_empty() {
+        true => Err(FileError::empty(file, reason)),
+        false => Ok(digests),
+    }
+}
+
+/// Whether the error is the machine's rather than the file's. Running out of file descriptors must not revoke tokens.
+fn is_transient(error: &FileError) -> bool {
+    use ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
+    matches!(error, FileError::Read { source, .. }
+        if !matches!(source.kind(), NotFound | PermissionDenied | IsADirectory | NotADirectory))
 }

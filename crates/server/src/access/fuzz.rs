@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use super::issuer_entry::KeysEntry;
 use super::jwt::Keys;
 use super::keys::IssuerKeys;
+use super::rules::TokenFile;
 use super::{AccessRules, ClientInfo, Role, RoleScope, rules_file, token};
 use crate::reload::{FileError, NamedFile, Reloadable};
 use corndogs_fuzzing::fuzz_target;
@@ -33,7 +34,12 @@ fn run(bytes: &[u8]) {
             origin: "token_files".into(),
             path: PathBuf::from(name),
         };
-        token::parse_file(name.as_bytes()).map_err(|reason| FileError::invalid(&file, reason))
+        let digests = token::parse_file(name.as_bytes());
+        let digests = digests.map_err(|reason| FileError::invalid(&file, reason))?;
+        Ok(TokenFile {
+            reported_as: file.path,
+            digests: Reloadable::load("tokens", Vec::new(), move |_| Ok(digests.clone()))?,
+        })
     };
     let rules: AccessRules = match rules_file::parse(&text, &no_keys, &tokens) {
         Ok(rules) => rules,

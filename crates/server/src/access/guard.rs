@@ -16,9 +16,11 @@ use super::files::{MissingFiles, load_rules_with};
 use super::jwt::{self, Issuer};
 use super::keys::IssuerKeys;
 use super::rules::AccessRules;
+use super::rules_file::NO_CREDENTIALS;
+use super::token::Digest;
 use crate::background;
 use crate::clock;
-use crate::reload::{FileError, IncludedFiles, NamedFile, Reloadable};
+use crate::reload::{FileError, NamedFile, Reloadable};
 
 /// How often the files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,8 +43,8 @@ impl AccessGuard {
         Self::from_receiver(rules)
     }
 
-    /// Loads an access file and reloads it when it or one of its token files changes. If a changed file is invalid, the
-    /// previous rules stay in effect.
+    /// Loads an access file and reloads it when it changes. If it becomes invalid, the previous rules stay in effect;
+    /// if it is deleted or loses its last credential, nothing is granted.
     ///
     /// A new node rejects queue names that look like unsupported patterns. An existing node warns about those that are
     /// in its file at startup, and rejects any that are added later.
@@ -51,16 +53,19 @@ impl AccessGuard {
     /// If the file is unreadable or invalid.
     pub fn load(named: NamedFile, is_new: bool) -> Result<Self, FileError> {
         let discovery = Discovery::default();
-        let blamed = named.clone();
+        let [blamed, watched] = [named.clone(), named.clone()];
         let known_doubts = OnceLock::new();
         if is_new {
             // This cannot fail, because the cell is still empty.
             let _ = known_doubts.set(Vec::new());
         }
-        let make = move |contents: &[Vec<u8>], included: &IncludedFiles| {
+        let make = move |contents: &[Vec<u8>]| {
             let text = contents.first().map_or(&[][..], Vec::as_slice);
-            let read = load_rules_with(&blamed, text, included, MissingFiles::Reject, &discovery);
-            let read = read.map_err(|reason| FileError::invalid(&blamed, reason))?;
+            let read = load_rules_with(&blamed, text, MissingFiles::GrantNothing, &discovery);
+            let read = read.map_err(|reason| match reason == NO_CREDENTIALS {
+                true => FileError::empty(&blamed, reason),
+                false => FileError::invalid(&blamed, reason),
+            })?;
             let known = known_doubts.get_or_init(|| read.doubts.clone());
             for doubt in &read.doubts {
                 if !known.contains(doubt) {
@@ -76,7 +81,11 @@ impl AccessGuard {
             }
             Ok(read)
         };
-        let file = Reloadable::load_with_includes("access rules", vec![named], make)?;
+        let revoke =
+            move |error: &FileError| error.withdraws(&watched).then(AccessRules::without_grants);
+        let (file, problem) =
+            Reloadable::load_revocable("access rules", vec![named], make, |_, _| Ok(()), revoke)?;
+        problem.map_or(Ok(()), Err)?;
         record_reload_failures(&file, &mut BTreeMap::new());
         let (tell, rules) = watch::channel(file.cached());
         let guard = Self::from_receiver(rules);
@@ -98,7 +107,7 @@ impl AccessGuard {
         start_discovery(&rules, self.state_dir.get_or_init(|| state_dir.to_owned())).await;
     }
 
-    /// The files whose latest contents are invalid.
+    /// The files that are missing or invalid.
     pub fn invalid_files(&self) -> Vec<PathBuf> {
         let failures = self.failures.lock();
         let invalid = failures.iter().filter(|(_, has_failed)| **has_failed);
@@ -200,25 +209,16 @@ impl AccessGuard {
     }
 }
 
-/// Publishes changed rules until all receivers are dropped. A change of an issuer's keys counts as a change of the
-/// rules.
+/// Publishes changed rules until all receivers are dropped. A change of a token file or of an issuer's keys counts
+/// as a change of the rules.
 async fn watch_rules(
     file: Arc<Reloadable<AccessRules>>,
     tell: watch::Sender<Arc<AccessRules>>,
     failures: Arc<Mutex<BTreeMap<PathBuf, bool>>>,
     state_dir: Arc<OnceLock<PathBuf>>,
 ) {
-    let keys = async |rules: &AccessRules| {
-        let files = rules.issuers.iter().filter_map(Issuer::key_file);
-        futures::future::join_all(files.map(Reloadable::current)).await;
-        rules
-            .issuers
-            .iter()
-            .map(Issuer::current_keys)
-            .collect::<Vec<_>>()
-    };
     let mut read = file.cached();
-    let mut read_keys = keys(&read).await;
+    let mut published = Credentials::cached(&read);
     while !tell.is_closed() {
         record_reload_failures(&file, &mut failures.lock());
         ::metrics::gauge!("corndogs_issuer_keys_stale").set(issuer_problems(&read).count() as f64);
@@ -228,11 +228,11 @@ async fn watch_rules(
         if let Some(state_dir) = state_dir.get() {
             start_discovery(&newest, state_dir).await;
         }
-        let newest_keys = keys(&newest).await;
-        if !Arc::ptr_eq(&read, &newest) || !are_same_keys(&read_keys, &newest_keys) {
+        let credentials = Credentials::reload(&newest).await;
+        if !Arc::ptr_eq(&read, &newest) || !credentials.are_same(&published) {
             // Publish a copy, because versions of the rules are compared by pointer.
             tell.send_replace(Arc::new(AccessRules::clone(&newest)));
-            (read, read_keys) = (newest, newest_keys);
+            (read, published) = (newest, credentials);
         }
     }
 }
@@ -267,7 +267,11 @@ fn record_reload_failures(file: &Reloadable<AccessRules>, failures: &mut BTreeMa
         .iter()
         .filter_map(Issuer::key_file)
         .flat_map(|file| file.reload_failures());
-    for (path, failed) in keys.chain(file.reload_failures()) {
+    let tokens = rules.by_token_file.iter().flat_map(|(file, _)| {
+        let failures = file.digests.reload_failures().into_iter();
+        failures.map(|(_, failed)| (file.reported_as.clone(), failed))
+    });
+    for (path, failed) in keys.chain(tokens).chain(file.reload_failures()) {
         *failures.entry(path).or_default() |= failed;
     }
     for (path, failed) in &*failures {
@@ -277,7 +281,36 @@ fn record_reload_failures(file: &Reloadable<AccessRules>, failures: &mut BTreeMa
     }
 }
 
-fn are_same_keys(some: &[Option<Arc<IssuerKeys>>], others: &[Option<Arc<IssuerKeys>>]) -> bool {
-    let address = |keys: &Option<Arc<IssuerKeys>>| keys.as_ref().map(Arc::as_ptr);
-    some.iter().map(address).eq(others.iter().map(address))
+/// The parts of the rules that change independently of the access file.
+struct Credentials {
+    tokens: Vec<Arc<Vec<Digest>>>,
+    keys: Vec<Option<Arc<IssuerKeys>>>,
+}
+
+impl Credentials {
+    fn cached(rules: &AccessRules) -> Self {
+        let files = rules.by_token_file.iter();
+        Self {
+            tokens: files.map(|(file, _)| file.digests.cached()).collect(),
+            keys: rules.issuers.iter().map(Issuer::current_keys).collect(),
+        }
+    }
+
+    async fn reload(rules: &AccessRules) -> Self {
+        for (file, _) in &rules.by_token_file {
+            file.digests.current().await;
+        }
+        for issuer in &rules.issuers {
+            if let Some(file) = issuer.key_file() {
+                file.current().await;
+            }
+        }
+        Self::cached(rules)
+    }
+
+    fn are_same(&self, other: &Self) -> bool {
+        let address = |keys: &Option<Arc<IssuerKeys>>| keys.as_ref().map(Arc::as_ptr);
+        let keys = self.keys.iter().map(address);
+        self.tokens == other.tokens && keys.eq(other.keys.iter().map(address))
+    }
 }

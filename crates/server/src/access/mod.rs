@@ -1,8 +1,8 @@
 //! Authentication and authorization.
 //!
 //! A caller presents a token, a certificate or a JWT, and has roles on queues. The rules come from the `--access` file
-//! ([`rules_file`]), which is reloaded when it changes. Without that file, local clients have every permission, and
-//! remote clients may submit tasks and work on them.
+//! ([`rules_file`]), which is reloaded when it changes. Without that file, every client has every permission,
+//! so the server accepts only local clients unless `--insecure-clients` is set.
 
 mod caller;
 pub mod caller_limits;
@@ -26,7 +26,9 @@ mod tests;
 pub mod token;
 
 pub use caller::Caller;
-pub use client_info::{AuthRequirement, ClientInfo, Fingerprint, ListenerPolicy, ResolvedCaller};
+pub use client_info::{
+    AuthRequirement, ClientInfo, Fingerprint, HostCheck, ListenerPolicy, ResolvedCaller,
+};
 pub use error::{AccessDenied, KEYS_UNAVAILABLE};
 pub use guard::AccessGuard;
 pub use roles::{Role, RoleScope};

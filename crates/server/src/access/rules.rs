@@ -1,20 +1,32 @@
 //! The access rules: the callers in the access file, indexed by their credentials.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::caller::Caller;
+use super::caller_limits::CallerLimits;
 use super::error::AccessDenied;
 use super::issuer_entry::RequiredClaims;
 use super::jwt::{self, Issuer};
 use super::roles::{Role, RoleScope};
 use super::token::{self, Digest};
+use crate::reload::Reloadable;
+
+/// A file with tokens. It is reloaded independently, so that no mistake in another file delays a revocation.
+#[derive(Clone)]
+pub struct TokenFile {
+    /// The path in reports: its own, or the access file's if its name may be a secret.
+    pub(super) reported_as: PathBuf,
+    pub(super) digests: Arc<Reloadable<Vec<Digest>>>,
+}
 
 /// The complete set of access rules.
 #[derive(Clone)]
 pub struct AccessRules {
     pub(super) by_name: BTreeMap<String, Arc<Caller>>,
     pub(super) by_token: BTreeMap<Digest, Arc<Caller>>,
+    pub(super) by_token_file: Vec<(TokenFile, Arc<Caller>)>,
     /// Callers by a name in their certificate.
     pub(super) by_certificate: BTreeMap<String, Arc<Caller>>,
     /// Callers by the claims that their JWT must have, in the order of the file.
@@ -22,8 +34,6 @@ pub struct AccessRules {
     pub(super) issuers: Vec<Issuer>,
     /// The caller for clients that present no credential.
     pub(super) anybody: Arc<Caller>,
-    /// The caller for local clients that present no credential.
-    pub(super) local: Arc<Caller>,
     /// Warnings about queue names that look like unsupported patterns. They are tolerated only in files that a server
     /// already uses.
     pub doubts: Vec<String>,
@@ -35,13 +45,26 @@ impl AccessRules {
     /// The rules for a server without an access file.
     pub fn without_file() -> Self {
         Self {
+            anybody: Arc::new(Caller::unrestricted()),
+            ..Self::without_grants()
+        }
+    }
+
+    /// The rules that deny every call.
+    pub(super) fn without_grants() -> Self {
+        let nobody = Caller::new(
+            Err(AccessDenied::NoRules),
+            Vec::new(),
+            CallerLimits::default(),
+        );
+        Self {
             by_name: BTreeMap::new(),
             by_token: BTreeMap::new(),
+            by_token_file: Vec::new(),
             by_certificate: BTreeMap::new(),
             by_claims: Vec::new(),
             issuers: Vec::new(),
-            anybody: Arc::new(Caller::anonymous(vec![Role::Submit, Role::Work])),
-            local: Arc::new(Caller::unrestricted()),
+            anybody: Arc::new(nobody),
             doubts: Vec::new(),
             ignored: Vec::new(),
         }
@@ -55,12 +78,21 @@ impl AccessRules {
 
     /// Whether tokens are checked. If not, they are ignored, because a client may hold one for another server.
     pub(super) fn accepts_tokens(&self) -> bool {
-        !self.by_token.is_empty() || !self.issuers.is_empty()
+        !self.by_token.is_empty() || !self.by_token_file.is_empty() || !self.issuers.is_empty()
+    }
+
+    /// The caller that currently has a token.
+    pub(super) fn owner_of(&self, digest: &Digest) -> Option<&Arc<Caller>> {
+        self.by_token.get(digest).or_else(|| {
+            let mut files = self.by_token_file.iter();
+            let found = files.find(|(file, _)| file.digests.cached().contains(digest));
+            found.map(|(_, caller)| caller)
+        })
     }
 
     pub(super) fn authenticate_token(&self, shown: &[u8]) -> Result<Arc<Caller>, AccessDenied> {
         let token = token::parse_bearer(shown).ok_or(AccessDenied::UnknownToken)?;
-        if let Some(caller) = self.by_token.get(&token::digest(token)) {
+        if let Some(caller) = self.owner_of(&token::digest(token)) {
             return Ok(caller.clone());
         }
         let jwt = jwt::from_header(shown).filter(|_| !self.issuers.is_empty());

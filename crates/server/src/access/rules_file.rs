@@ -31,10 +31,13 @@ use super::caller_limits::CallerLimits;
 use super::error::AccessDenied;
 use super::issuer_entry::{IssuerEntry, KeyLoader, required_claims};
 use super::roles::{Grant, QueuePattern, Role, unsupported_pattern_reason};
-use super::rules::AccessRules;
-use super::token::{self, Digest};
+use super::rules::{AccessRules, TokenFile};
+use super::token;
 use crate::config::toml_text;
 use crate::reload::FileError;
+
+/// The error for a file that lists no credential.
+pub(super) const NO_CREDENTIALS: &str = "no caller has a token, a certificate or claims, so no client could make changes; add credentials to a caller";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -100,8 +103,8 @@ impl GrantEntry {
     }
 }
 
-/// Loads the hashes of the tokens in a file, given its path in the access file.
-pub type TokenLoader<'a> = &'a dyn Fn(&str) -> Result<Vec<Digest>, FileError>;
+/// Loads a token file, given its path in the access file.
+pub type TokenLoader<'a> = &'a dyn Fn(&str) -> Result<TokenFile, FileError>;
 
 /// Warnings about a caller's queue patterns. `who` identifies the caller in the file.
 fn pattern_warnings(who: &str, may: &[GrantEntry]) -> Vec<String> {
@@ -123,7 +126,7 @@ pub fn parse(
     find_tokens: TokenLoader,
 ) -> Result<AccessRules, String> {
     let file: AccessFile = toml_text::parse(text)?;
-    let mut rules = AccessRules::without_file();
+    let mut rules = AccessRules::without_grants();
     for entry in file.issuer {
         if rules.issuers.iter().any(|known| known.name == entry.name) {
             rules.ignored.push(format!(
@@ -134,10 +137,6 @@ pub fn parse(
             rules.issuers.push(entry.load(find_keys)?);
         }
     }
-    let has_token_files = file
-        .caller
-        .iter()
-        .any(|named| !named.token_files.is_empty());
     for named in file.caller {
         let who = format!("caller {:?}", named.name);
         rules.doubts.extend(pattern_warnings(&who, &named.may));
@@ -152,12 +151,8 @@ pub fn parse(
                 .iter()
                 .any(|role| !matches!(role, Role::Read | Role::Monitor))
         });
-    let has_tokens = has_token_files || rules.accepts_tokens();
-    if !has_tokens && rules.by_certificate.is_empty() && !anybody_changes {
-        return Err(
-            "no caller has a token, a certificate or claims, so no client could make changes; add credentials to a caller"
-                .to_owned(),
-        );
+    if !rules.accepts_tokens() && rules.by_certificate.is_empty() && !anybody_changes {
+        return Err(NO_CREDENTIALS.to_owned());
     }
     let (may, limits) = file
         .anybody
@@ -165,7 +160,6 @@ pub fn parse(
     rules.doubts.extend(pattern_warnings("[anybody]", &may));
     let grants = may.into_iter().map(GrantEntry::into_grant).collect();
     rules.anybody = Arc::new(Caller::new(Err(AccessDenied::NoToken), grants, limits));
-    rules.local = rules.anybody.clone();
     Ok(rules)
 }
 
@@ -197,9 +191,10 @@ fn add_caller(
     };
     for text in &named.tokens {
         let digest = token::parse_hash(text).map_err(|reason| at(&format!("a token {reason}")))?;
-        if let Some(other) = rules.by_token.insert(digest, caller.clone()) {
-            return Err(taken("a token", &other));
+        if let Some(other) = rules.owner_of(&digest) {
+            return Err(taken("a token", other));
         }
+        rules.by_token.insert(digest, caller.clone());
     }
     for path in &named.token_files {
         if token::is_token_or_hash(path) {
@@ -207,13 +202,14 @@ fn add_caller(
                 "token_files contains a token or a hash; list file names there, and hashes in `tokens`",
             ));
         }
-        for digest in find_tokens(path).map_err(|error| at(&error.to_string()))? {
-            // A caller may have the same token twice, for example while it moves from `tokens` to a file.
-            let other = rules.by_token.insert(digest, caller.clone());
-            if let Some(other) = other.filter(|other| !Arc::ptr_eq(other, &caller)) {
-                return Err(taken(&format!("a token in {path:?}"), &other));
-            }
+        let file = find_tokens(path).map_err(|error| at(&error.to_string()))?;
+        let digests = file.digests.cached();
+        let mut owners = digests.iter().filter_map(|digest| rules.owner_of(digest));
+        // A caller may have the same token twice, for example while it moves from `tokens` to a file.
+        if let Some(other) = owners.find(|other| !Arc::ptr_eq(other, &caller)) {
+            return Err(taken(&format!("a token in {path:?}"), other));
         }
+        rules.by_token_file.push((file, caller.clone()));
     }
     for certificate in named.certificates {
         if let Some(other) = rules.by_certificate.insert(certificate, caller.clone()) {

@@ -57,13 +57,7 @@ pub(super) fn parse_file(text: &[u8]) -> Result<Vec<Digest>, &'static str> {
         }
         Ok(digest(line))
     };
-    let digests: Vec<Digest> = content_lines(text)
-        .map(hash_line)
-        .collect::<Result<_, _>>()?;
-    match digests.is_empty() {
-        true => Err("the file contains no token; generate one with `corndogs access token FILE`"),
-        false => Ok(digests),
-    }
+    content_lines(text).map(hash_line).collect()
 }
 
 /// Whether the text is a generated token or a hash.

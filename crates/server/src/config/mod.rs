@@ -32,7 +32,8 @@ pub use origin::{ConfigError, Origin, OverriddenValue, Setting};
 use package_defaults::PackageDefaults;
 use settings::ConfigBuilder;
 pub use settings::{ClusterConfig, Config, LogFormat};
-use sources::{Sources, host_name, parse_config_file, read_env_vars};
+pub(crate) use sources::host_name;
+use sources::{Sources, parse_config_file, read_env_vars};
 use value::QuotedValue;
 pub use webhook_url::{MessageFormat, NotifyConfig, WebhookUrl};
 
@@ -138,10 +139,29 @@ impl Config {
         draft.finish(host_name)
     }
 
-    /// Whether the server is reachable from other machines and has no access file.
+    /// Whether the server serves other machines and has no access file.
     pub fn is_exposed_without_auth(&self) -> bool {
-        let addresses = [self.listen, self.http_listen];
-        self.access.is_none() && addresses.iter().any(|address| !address.ip().is_loopback())
+        self.access.is_none() && self.insecure_clients
+    }
+
+    /// Without an access file, every client has full access, so serving other machines requires an explicit opt-in.
+    fn check_client_security(&self) -> Result<(), ConfigError> {
+        let listeners = [
+            ("listen", Some(self.listen)),
+            ("http-listen", Some(self.http_listen)),
+            ("admin-listen", self.admin_listen),
+        ];
+        let mut listeners = listeners.into_iter();
+        let exposed = listeners.find(|(_, at)| at.is_some_and(|at| !at.ip().is_loopback()));
+        match exposed {
+            Some((name, _)) if self.access.is_none() && !self.insecure_clients => {
+                let reason = "clients on other machines must be authenticated; set --access FILE or CORNDOGS_ACCESS \
+                              (generate the file with `corndogs access init DIR`), or set --insecure-clients true or \
+                              CORNDOGS_INSECURE_CLIENTS=true, which lets anyone who can reach this address read and modify all data";
+                Err(self.invalid_option(name, reason.to_owned()))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The effective configuration in one line, with the origin of each value that is not a default.
@@ -177,6 +197,7 @@ impl ConfigBuilder {
         config.peer_tls = config.peer_side_tls()?;
         config.check_peer_security(insecure_peers)?;
         config.access = config.named_file("access");
+        config.check_client_security()?;
         if config.max_message > GIB {
             return Err(config.invalid_option("max-message", "must be at most 1GiB".to_owned()));
         }

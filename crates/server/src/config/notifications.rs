@@ -37,6 +37,9 @@ impl Config {
     pub fn dashboard_link(&self) -> String {
         match (&self.dashboard_url, self.http_listen) {
             (Some(url), _) => url.clone(),
+            (None, address) if !self.remote_dashboard => {
+                format!("http://localhost:{}", address.port())
+            }
             (None, address) if address.ip().is_unspecified() => {
                 format!("http://{}:{}", host_name(), address.port())
             }

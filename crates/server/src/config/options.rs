@@ -64,6 +64,7 @@ options! {
     "listen", "ADDR", "127.0.0.1:5080", "Address for client connections (gRPC and HTTP/JSON)", |d, t| parse_socket_addr(t).map(|v| d.config.listen = v);
     "admin-listen", "ADDR", "", "Separate address for cluster administration and backups, which are then not served on --listen", |d, t| parse_socket_addr(t).map(|v| d.config.admin_listen = Some(v));
     "http-listen", "ADDR", "127.0.0.1:8080", "Address for the dashboard, Prometheus metrics (/metrics) and health checks (/livez, /readyz)", |d, t| parse_socket_addr(t).map(|v| d.config.http_listen = v);
+    "remote-dashboard", "true|false", "true", "Serve the dashboard and the API on --http-listen to other machines. If false, they get only metrics and health checks there", |d, t| parse_bool(t).map(|v| d.config.remote_dashboard = v);
     "cluster-name", "NAME", "", "Name of the cluster in notifications and on the dashboard, such as production. The start of the cluster's id is always shown too", |d, t| ClusterName::parse(t).map(|v| d.config.cluster_name = v);
     "notify-url", "WEBHOOK_URL", "", "Webhook that receives a message when an incident opens or resolves, such as an incoming webhook of Slack. It is never logged", |d, t| WebhookUrl::parse(t).map(|_| d.notify_url = Some(t.to_owned()));
     "notify-url-file", "FILE", "", "File with the value of --notify-url, which keeps it out of the process list; read for each message", |_, t| check_secret_path(t);
@@ -90,7 +91,8 @@ options! {
     "peer-tls-ca", "FILE", "", "CA certificates that sign the certificates of the nodes (PEM)", |_, t| check_file_path(t);
     "cluster-secret", "FILE", "", "File with a shared secret that enables TLS between nodes without certificates. Generate it with `corndogs cluster secret FILE`", |_, t| check_file_path(t);
     "insecure-peers", "true|false", "false", "Allow unauthenticated peer connections, even from other machines. Anyone who can reach --peer-listen can then read and modify all data", |d, t| parse_bool(t).map(|v| d.insecure_peers = v);
-    "access", "FILE", "", "Access file that enables authentication and authorization; reloaded when it changes. Without it, clients have full access on a loopback address, and can only submit and process tasks on any other address", |_, t| check_file_path(t);
+    "access", "FILE", "", "Access file that enables authentication and authorization; reloaded when it changes. Without it, clients have full access, and the server listens only on loopback addresses", |_, t| check_file_path(t);
+    "insecure-clients", "true|false", "false", "Serve other machines and proxies without --access. Anyone who can reach the server can then read and modify all data", |d, t| parse_bool(t).map(|v| d.config.insecure_clients = v);
     "snapshot-every", "N", "100000", "Number of log entries between snapshots. A snapshot is taken only once the log is also larger than the previous snapshot", |d, t| parse_positive(t).map(|v| d.config.snapshot_every = v);
     "default-claim-timeout", "DURATION", "1h", "Lease duration (visibility timeout) of a claim if the claim, the task and its queue specify none. 0: the lease never expires", |d, t| parse_seconds(t).map(|v| d.config.default_claim_timeout_s = v.max(0));
     "as-original", "true|false", "false", "Compatibility mode for clients that rely on how the original Corndogs compares queue and state, leases tasks and handles timeouts", |d, t| parse_bool(t).map(|v| d.config.as_original = v);

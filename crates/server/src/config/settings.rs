@@ -29,6 +29,8 @@ pub struct Config {
     pub admin_listen: Option<SocketAddr>,
     /// Where metrics, probes and the dashboard are served.
     pub http_listen: SocketAddr,
+    /// Whether `http_listen` serves more than metrics and probes to other machines.
+    pub remote_dashboard: bool,
     /// The name in notifications and on the dashboard.
     pub cluster_name: ClusterName,
     /// Where notifications are sent.
@@ -57,9 +59,10 @@ pub struct Config {
     pub tls: Option<ServerFiles>,
     /// The credentials with which cluster nodes authenticate each other; unset without peer TLS.
     pub peer_tls: Option<PeerFiles>,
-    /// The access file. If unset, local clients have every permission, and remote clients may submit tasks and work on
-    /// them.
+    /// The access file. If unset, every client has every permission.
     pub access: Option<NamedFile>,
+    /// Whether other machines and proxies are served even without an access file.
+    pub insecure_clients: bool,
     /// Log entries between two snapshots, at least 1.
     pub snapshot_every: u64,
     /// How often due tasks are timed out automatically; `None` disables the sweep.
@@ -150,6 +153,7 @@ impl Default for Config {
             listen: SocketAddr::from(([127, 0, 0, 1], 5080)),
             admin_listen: None,
             http_listen: SocketAddr::from(([127, 0, 0, 1], 8080)),
+            remote_dashboard: true,
             notify: None,
             cluster_name: ClusterName::default(),
             dashboard_url: None,
@@ -165,6 +169,7 @@ impl Default for Config {
             tls: None,
             peer_tls: None,
             access: None,
+            insecure_clients: false,
             snapshot_every: 100_000,
             timeout_sweep: Some(Duration::from_secs(1)),
             payload_retention: None,

@@ -107,7 +107,7 @@ pub(super) fn read_env_vars() -> Result<BTreeMap<String, String>, ConfigError> {
 }
 
 /// The host name; in a pod, the pod's name.
-pub(super) fn host_name() -> String {
+pub fn host_name() -> String {
     let system = rustix::system::uname();
     system.nodename().to_string_lossy().into_owned()
 }

@@ -78,7 +78,7 @@ fn flag_over_environment_over_file() {
 
 #[test]
 fn a_package_sets_only_defaults() {
-    let packaged = ("CORNDOGS_DEFAULTS", "data-dir=/data listen=0.0.0.0:5080");
+    let packaged = ("CORNDOGS_DEFAULTS", "data-dir=/data listen=127.0.0.2:5080");
     let config = resolve(&[], &[packaged], None).unwrap();
     assert_eq!(config.data_dir, PathBuf::from("/data"));
     assert_eq!(config.usual_data_dir, None);
@@ -98,7 +98,7 @@ fn a_package_sets_only_defaults() {
         assert_eq!(config.data_dir, PathBuf::from("/mine"));
         assert_eq!(config.usual_data_dir, Some(PathBuf::from("/data")));
         assert_eq!(config.overruled, []);
-        assert_eq!(config.listen.to_string(), "0.0.0.0:5080");
+        assert_eq!(config.listen.to_string(), "127.0.0.2:5080");
     }
     let named = [("CORNDOGS_DEFAULTS", "data-dir"), mine];
     let config = resolve(&[], &named, Some("data-dir = \"/f\"")).unwrap();
@@ -188,7 +188,7 @@ fn values_are_read() {
     assert_eq!(config("default-timeout", "-1").default_timeout_s, 0);
     assert_eq!(config("default-timeout", "10m").default_timeout_s, 600);
     assert_eq!(config("log-format", "json").log_format, LogFormat::Json);
-    assert_eq!(config("listen", "[::]:0").listen.to_string(), "[::]:0");
+    assert_eq!(config("listen", "[::1]:0").listen.to_string(), "[::1]:0");
     assert_eq!(
         config("listen", "localhost:5081").listen.to_string(),
         "127.0.0.1:5081"
@@ -476,6 +476,24 @@ fn tls_between_peers_is_whole_and_needs_peers() {
         error.starts_with("--peer-tls-cert: bad value \"/c\": "),
         "{error}"
     );
+}
+
+#[test]
+fn listener_beyond_loopback_needs_an_access_file_or_the_explicit_option() {
+    for name in ["listen", "http-listen", "admin-listen"] {
+        for address in ["0.0.0.0:7", "[::]:7", "10.0.0.7:7"] {
+            let listener = (name, address);
+            let error = resolve_error(&[listener], &[], None);
+            assert!(error.starts_with(&format!("--{name}: ")), "{error}");
+            assert!(error.contains("--access FILE") && error.contains("--insecure-clients true"));
+            let guarded = resolve(&[listener, ("access", "/a")], &[], None).unwrap();
+            assert!(!guarded.is_exposed_without_auth());
+            let open = resolve(&[listener], &[("CORNDOGS_INSECURE_CLIENTS", "true")], None);
+            assert!(open.unwrap().is_exposed_without_auth());
+        }
+    }
+    let image = [("CORNDOGS_DEFAULTS", "listen=0.0.0.0:5080")];
+    assert!(resolve_error(&[], &image, None).contains("CORNDOGS_INSECURE_CLIENTS=true"));
 }
 
 #[test]

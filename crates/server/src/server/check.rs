@@ -8,7 +8,7 @@ use super::error::{ServerError, start_error};
 use super::{config_checks, logging};
 use crate::access::files::{MissingFiles, load_rules};
 use crate::config::{Config, NotifyConfig};
-use crate::reload::{FileError, IncludedFiles, NamedFile};
+use crate::reload::{FileError, NamedFile};
 use crate::tls::{PeerFiles, ServerFiles, ServerTls, check_certificate_file, check_key_file};
 
 /// Checks the configuration and its files. Mistakes that only a new node rejects are warnings, so that they don't block
@@ -96,8 +96,8 @@ fn check_access(file: &NamedFile, missing: MissingFiles) -> Result<(), FileError
     let Some(text) = missing.apply(file.read())? else {
         return Ok(());
     };
-    let rules = load_rules(file, &text, &IncludedFiles::default(), missing)
-        .map_err(|reason| FileError::invalid(file, reason))?;
+    let rules =
+        load_rules(file, &text, missing).map_err(|reason| FileError::invalid(file, reason))?;
     for entry in &rules.ignored {
         tracing::warn!("{}: {entry}", file.path.display());
     }

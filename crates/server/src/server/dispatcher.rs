@@ -8,10 +8,10 @@ use tonic::codegen::http::Request;
 use tonic_health::pb::health_server::HealthServer;
 
 use super::bodies::RequestBody;
-use super::grpc_compression;
 use super::listener::{RequestHandler, ResponseFuture};
 use super::services::Services;
 use super::web::{WebHandler, is_grpc};
+use super::{admission, grpc_compression};
 use crate::api::monitoring::health::HealthService;
 use crate::node::health::HealthState;
 
@@ -58,6 +58,10 @@ impl Dispatcher {
 impl Dispatcher {
     /// Handles a request.
     pub fn handle(&self, mut request: Request<RequestBody>) -> ResponseFuture {
+        if let Err(denied) = admission::admit(&request) {
+            let response = self.web.reject(&request, denied);
+            return Box::pin(async { Ok(response) });
+        }
         if !is_grpc(&request) {
             let dispatch = self.clone();
             return Box::pin(async move {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 
+mod admission;
 mod bodies;
 mod certificates;
 mod check;

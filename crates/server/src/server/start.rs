@@ -24,7 +24,7 @@ use super::resource_limits::ResourceLimits;
 use super::restore::{FetchBackup, Participant};
 use super::web::WebHandler;
 use super::{cluster_identity, config_checks, peer_listener, reload_on_sighup};
-use crate::access::{AccessGuard, AuthRequirement, ListenerPolicy};
+use crate::access::{AccessGuard, AuthRequirement, HostCheck, ListenerPolicy};
 use crate::api::connect::ConnectAdapter;
 use crate::api::monitoring::incidents::notifications::NodeFiles;
 use crate::background;
@@ -155,11 +155,12 @@ fn operator_listener(
         plain: Connection::Peer,
         door: Some(ListenerPolicy {
             is_for_operators: true,
+            has_remote_api: config.remote_dashboard,
             needs: match &config.tls {
                 Some(tls) if tls.client_ca.is_some() => AuthRequirement::Always,
                 _ => AuthRequirement::Sometimes,
             },
-            ..listener_policy(config.http_listen, config.admin_listen.is_none())
+            ..listener_policy(config, config.http_listen, config.admin_listen.is_none())
         }),
         connections: limits.operators.clone(),
     }
@@ -232,13 +233,7 @@ async fn start_node_with(
     } = certificates;
     let guard = match &config.access {
         Some(file) => AccessGuard::load(file.clone(), !is_initialized(&config.data_dir))?,
-        None => {
-            if config.is_exposed_without_auth() {
-                let (listen, http) = (config.listen, config.http_listen);
-                tracing::warn!(%listen, %http, "authentication is disabled: any client that can reach these addresses may submit and claim tasks; enable it with --access FILE");
-            }
-            AccessGuard::without_file()
-        }
+        None => AccessGuard::without_file(),
     };
     let doors = client_listeners(config, grpc).await?;
     let calls = ClientServer::serve(doors, clients, dispatch, limits);
@@ -295,17 +290,22 @@ async fn client_listeners(
 ) -> Result<Vec<(TcpListener, ListenerPolicy)>, ServerError> {
     let mut doors = vec![(
         grpc,
-        listener_policy(config.listen, config.admin_listen.is_none()),
+        listener_policy(config, config.listen, config.admin_listen.is_none()),
     )];
     if let Some(admin) = config.admin_listen {
-        doors.push((bind(admin).await?, listener_policy(admin, true)));
+        doors.push((bind(admin).await?, listener_policy(config, admin, true)));
     }
     Ok(doors)
 }
 
-fn listener_policy(address: SocketAddr, has_controls: bool) -> ListenerPolicy {
+fn listener_policy(config: &Config, address: SocketAddr, has_controls: bool) -> ListenerPolicy {
     ListenerPolicy {
-        is_local: address.ip().is_loopback(),
+        hosts: match config.access {
+            Some(_) if !address.ip().is_loopback() => HostCheck::Off,
+            None if !config.insecure_clients => HostCheck::All,
+            _ => HostCheck::Browsers,
+        },
+        has_remote_api: true,
         has_controls,
         is_for_operators: false,
         needs: AuthRequirement::Sometimes,

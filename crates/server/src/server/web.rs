@@ -12,15 +12,13 @@ use tonic::codegen::http::{
 };
 use tonic::{Code, Status};
 
+use super::admission::{METRICS_PATH, without_port};
 use super::bodies::RequestBody;
 use super::services::Services;
-use crate::access::{AccessDenied, ClientInfo, RoleScope};
+use crate::access::{AccessDenied, ClientInfo, HostCheck, RoleScope};
 use crate::api::connect::{ConnectAdapter, error_response};
 use crate::api::request::authorization::MONITOR;
 use crate::config::value::QuotedValue;
-
-/// The path of the metrics, which cover all queues.
-const METRICS_PATH: &str = "/metrics";
 
 /// Serves HTTP/JSON calls and pages.
 pub struct WebHandler {
@@ -44,6 +42,17 @@ pub fn is_grpc<B>(request: &Request<B>) -> bool {
 }
 
 impl WebHandler {
+    /// An error response in the format that the request's client expects.
+    pub fn reject<B>(&self, request: &Request<B>, status: Status) -> Response<Body> {
+        if is_grpc(request) {
+            status.into_http()
+        } else if self.connect.has_route(request.uri().path()) {
+            error_response(&status)
+        } else {
+            text_error(&status)
+        }
+    }
+
     /// Handles a non-gRPC request. `services` returns the services, or the reason why they aren't available yet.
     pub async fn handle<'a>(
         &self,
@@ -131,8 +140,8 @@ enum RequestOrigin {
 /// Prevents a page of another site from using its visitor's permissions on this server.
 ///
 /// A browser sends the page's site in `Origin`. Another site could also point its own name at this server's address
-/// (DNS rebinding), which makes both names equal. Where callers are trusted for being local, only host names that no
-/// other site can have are therefore trusted.
+/// (DNS rebinding), which makes both names equal. Where callers are trusted for reaching the address, only host names
+/// that no other site can have are therefore trusted.
 fn classify_origin<B>(request: &Request<B>) -> RequestOrigin {
     let headers = request.headers();
     let text = |value: Option<&HeaderValue>| {
@@ -157,7 +166,7 @@ fn classify_origin<B>(request: &Request<B>) -> RequestOrigin {
         return RequestOrigin::Foreign { origin, host };
     }
     match request.extensions().get::<Arc<ClientInfo>>() {
-        Some(visitor) if visitor.door.is_local && !is_localhost_or_ip(&host) => {
+        Some(visitor) if visitor.door.hosts != HostCheck::Off && !is_localhost_or_ip(&host) => {
             RequestOrigin::Doubtful(visitor.with_untrusted_origin())
         }
         _ => RequestOrigin::Ours,
@@ -179,12 +188,7 @@ fn is_same_origin(origin: &str, host: &str) -> bool {
 
 /// Whether a host, with or without a port, is `localhost`, one of its subdomains, or an IP address.
 fn is_localhost_or_ip(host: &str) -> bool {
-    let name = match host.rsplit_once(':') {
-        Some((name, port)) if port.bytes().all(|digit| digit.is_ascii_digit()) => name,
-        _ => host,
-    };
-    let name = name.trim_start_matches('[').trim_end_matches(']');
-    let name = name.to_ascii_lowercase();
+    let name = without_port(host).to_ascii_lowercase();
     name == "localhost" || name.ends_with(".localhost") || name.parse::<IpAddr>().is_ok()
 }
 

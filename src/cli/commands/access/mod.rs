@@ -12,7 +12,7 @@ use corndogs_console::CommandError;
 use crate::access::files::{MissingFiles, load_rules};
 use crate::access::token;
 use crate::cli::output::command_result::CommandOutput;
-use crate::reload::{IncludedFiles, NamedFile, read_text};
+use crate::reload::{NamedFile, read_text};
 use crate::tls;
 
 /// Create tokens and validate the access file
@@ -104,8 +104,7 @@ impl CheckAccessFile {
             origin: "FILE".to_owned(),
             path: self.file.clone(),
         };
-        let included = IncludedFiles::default();
-        let read = load_rules(&named, text.as_bytes(), &included, MissingFiles::Reject);
+        let read = load_rules(&named, text.as_bytes(), MissingFiles::Reject);
         let read = read.map_err(|reason| file_error(&self.file, &reason))?;
         let problems = [read.doubts, read.ignored].concat();
         if !problems.is_empty() {

@@ -3,8 +3,8 @@ use std::sync::Arc;
 
 use super::caller_limits::{CallerLimits, CallerResource, CallerUsage, UsageKey, UsageRegistry};
 use super::{
-    AccessDenied, AccessRules, AuthRequirement, Caller, ClientInfo, ListenerPolicy, Role,
-    RoleScope, rules_file, token,
+    AccessDenied, AccessRules, AuthRequirement, Caller, ClientInfo, HostCheck, ListenerPolicy,
+    Role, RoleScope, rules_file, token,
 };
 
 mod jwt;
@@ -47,7 +47,8 @@ fn authenticate_remote(
 
 fn remote_client(names: &[&str]) -> ClientInfo {
     let door = ListenerPolicy {
-        is_local: false,
+        hosts: HostCheck::Off,
+        has_remote_api: true,
         has_controls: true,
         is_for_operators: false,
         needs: AuthRequirement::Sometimes,
@@ -100,21 +101,14 @@ fn who_shows_no_known_token_is_nobody() {
 }
 
 #[test]
-fn without_a_file_only_this_machine_may_do_everything() {
+fn without_a_file_every_admitted_client_may_do_everything() {
     let open = AccessRules::without_file();
     let local = open
         .authenticate(&ClientInfo::local(), Some(b"Bearer x"))
         .unwrap();
     assert!(local.is_unrestricted());
     let other = authenticate_remote(&open, Some("Bearer x")).unwrap();
-    assert!(
-        other.has_role(&[Role::Submit], RoleScope::AllQueues)
-            && other.has_role(&[Role::Work], RoleScope::AllQueues)
-    );
-    let denied = other
-        .require_role(&[Role::Read], RoleScope::AnyQueue)
-        .unwrap_err();
-    assert!(denied.to_string().contains("--access"), "{denied}");
+    assert!(other.is_unrestricted());
     // A page whose host name could belong to another site is rejected whatever it presents, because no valid token exists.
     let page = ClientInfo::local().with_untrusted_origin();
     for shown in [None, Some(&b"Bearer x"[..])] {

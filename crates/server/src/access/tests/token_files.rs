@@ -2,8 +2,8 @@ use std::fs;
 
 use super::authenticate_remote;
 use crate::access::files::{MissingFiles, load_rules};
-use crate::access::{AccessRules, token};
-use crate::reload::{IncludedFiles, NamedFile};
+use crate::access::{AccessDenied, AccessRules, token};
+use crate::reload::NamedFile;
 
 fn caller(name: &str, file: &str) -> String {
     format!("[[caller]]\nname = {name:?}\ntoken_files = [{file:?}]\nmay = []\n")
@@ -17,12 +17,7 @@ fn load(rules: &str, token: &[u8], missing: MissingFiles) -> Result<AccessRules,
         origin: "--access".to_owned(),
         path: dir.path().join("access.toml"),
     };
-    load_rules(
-        &access,
-        rules.as_bytes(),
-        &IncludedFiles::default(),
-        missing,
-    )
+    load_rules(&access, rules.as_bytes(), missing)
 }
 
 fn error(rules: &str, token: &[u8]) -> String {
@@ -77,6 +72,32 @@ fn unusable_files_are_rejected_without_showing_tokens() {
 }
 
 #[test]
+fn unusable_file_grants_nothing_on_a_node_and_other_files_still_apply() {
+    let other = format!(
+        "[[caller]]\nname = \"b\"\ntokens = [{:?}]\nmay = []\n",
+        token::hash("two")
+    );
+    let secret_like = "s3cr3t".repeat(4);
+    for (file, text) in [
+        ("absent", "one"),
+        (&secret_like, "one"),
+        (".", "one"),
+        ("token", "# one"),
+        ("token", "one\nsha256:0"),
+    ] {
+        let load = |rules: &str| load(rules, text.as_bytes(), MissingFiles::GrantNothing).unwrap();
+        let alone = load(&caller("a", file));
+        let denied = authenticate_remote(&alone, Some("Bearer one"));
+        assert_eq!(denied, Err(AccessDenied::UnknownToken), "{file}: {text}");
+        let reported = alone.by_token_file[0].0.reported_as.to_str().unwrap();
+        assert!(!reported.contains("s3cr3t"));
+        let both = load(&(caller("a", file) + &other));
+        let found = authenticate_remote(&both, Some("Bearer two")).unwrap();
+        assert_eq!(found.name(), Some("b"));
+    }
+}
+
+#[test]
 fn caller_may_have_the_same_token_as_a_hash_and_in_a_file() {
     let rules = format!(
         "{}tokens = [{:?}]\n",
@@ -94,9 +115,9 @@ fn allowed_missing_files_hide_no_other_error() {
         assert!(load(&rules, b"", MissingFiles::Allow).is_ok());
         for (more, expected) in [
             (caller("a", "absent"), "more than once"),
-            (caller("b", "token"), "contains no token"),
+            (caller("b", "token"), "contains a hash"),
         ] {
-            let loaded = load(&format!("{rules}{more}"), b"", MissingFiles::Allow);
+            let loaded = load(&format!("{rules}{more}"), b"sha256:0", MissingFiles::Allow);
             let error = loaded.err().unwrap();
             assert!(error.contains(expected), "{error}");
         }

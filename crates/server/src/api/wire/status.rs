@@ -74,10 +74,9 @@ impl From<AccessDenied> for Status {
             | AccessDenied::OtherName
             | AccessDenied::UnknownToken
             | AccessDenied::BadJwt { .. } => Code::Unauthenticated,
-            AccessDenied::KeysUnavailable => Code::Unavailable,
+            AccessDenied::KeysUnavailable | AccessDenied::NoRules => Code::Unavailable,
             AccessDenied::TooMuch { .. } => Code::ResourceExhausted,
-            AccessDenied::NoRules
-            | AccessDenied::UnknownSubject { .. }
+            AccessDenied::UnknownSubject { .. }
             | AccessDenied::OtherDoor
             | AccessDenied::Role { .. } => Code::PermissionDenied,
         };

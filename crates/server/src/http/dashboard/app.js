@@ -145,7 +145,7 @@ function App() {
     // After access has ended, only a page that was already open has anything to show.
     at.wasOpened ||= !lockout;
     render(html`<${PageContext.Provider} value=${{ main: at.main, may }}>
-      <${StaleWarning} lockout=${lockout} />${me.data?.isUnguarded && html`<p class="bar">Authentication is disabled. Any client that can connect may submit and claim tasks. Enable it with --access FILE.</p>`}
+      <${StaleWarning} lockout=${lockout} />${me.data?.isUnguarded && html`<p class="bar">Authentication is disabled. Any client that can connect has full access. Enable it with --access FILE.</p>`}
       ${isUnauthenticated ? html`<${SignIn} why=${me.error.message} done=${me.again} />` : at.wasOpened && html`<${Page} ...${at} may=${may} />`}</${PageContext.Provider}>`, at.main);
   });
   return html`<div class="masthead"><div class="brand"><h1><a href="#/">Corndogs</a></h1><p>${settings.cluster && `Cluster ${settings.cluster}`}</p></div><${Search} />

@@ -36,7 +36,7 @@ fn describe_safeguards() {
     );
     describe_gauge!(
         "corndogs_config_reload_failed",
-        "1 while a changed access file, token file, JWT key set, TLS file or cluster secret cannot be reloaded and its previous version remains in use, else 0"
+        "1 while an access file, token file, JWT key set, TLS file or cluster secret is missing or invalid, else 0"
     );
     describe_counter!(
         "corndogs_replication_restarts_total",

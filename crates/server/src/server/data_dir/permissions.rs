@@ -23,14 +23,11 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether all users can access a data directory and this deserves a warning: either the data inside is accessible too,
-/// or the current user can change the permissions. A volume may be owned by another user.
+/// Whether all users can access the data inside a data directory.
 pub fn is_world_accessible(path: &Path, data: &Path) -> bool {
     let is_open =
         |path: &Path| fs::metadata(path).is_ok_and(|found| found.mode() & OTHERS_MODE_MASK != 0);
-    let own = rustix::process::geteuid().as_raw();
-    let is_ours = || fs::metadata(path).is_ok_and(|found| found.uid() == own);
-    is_open(path) && (is_open(data) || is_ours())
+    is_open(path) && is_open(data)
 }
 
 #[cfg(test)]
@@ -50,7 +47,12 @@ mod tests {
         fs::set_permissions(&path, PermissionsExt::from_mode(0o755)).unwrap();
         create_private_dir(&path).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o755);
-        assert!(is_world_accessible(&path, &path.join("group-0")));
+        let data = path.join("group-0");
+        assert!(!is_world_accessible(&path, &data));
+        create_private_dir(&data).unwrap();
+        assert!(!is_world_accessible(&path, &data));
+        fs::set_permissions(&data, PermissionsExt::from_mode(0o755)).unwrap();
+        assert!(is_world_accessible(&path, &data));
         let file = dir.path().join("file");
         fs::write(&file, "").unwrap();
         assert!(create_private_dir(&file).is_err());

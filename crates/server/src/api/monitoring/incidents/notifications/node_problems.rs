@@ -69,9 +69,7 @@ impl Kind {
                     );
                 }
                 let path = invalid.first()?.display();
-                format!(
-                    "{path} is invalid, so its earlier contents apply, and a restart would fail"
-                )
+                format!("{path} is missing or invalid; the node's log reports the effect")
             }
         };
         Some(format!("on node {}, {problem}", id()))
