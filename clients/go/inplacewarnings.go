@@ -23,8 +23,6 @@ func (p *inPlace) warnIfUnlikeServer(request *wire.Submit) {
 		p.warn(prefix + "a server rejects Replace and Debounce on a join")
 	case request.RetryBackoff.Initial <= 0:
 		p.warn(prefix + "a server rejects a Backoff without Initial")
-	case request.MaxAttempts < 0:
-		p.warn(prefix + "a server rejects a negative MaxAttempts")
 	case !uuidForm.MatchString(strings.ToLower(request.UUID)):
 		p.warn(prefix + "a server rejects a UUID that is not a valid uuid")
 	case slices.ContainsFunc(request.After, func(uuid string) bool { return p.byUUID[uuid] == nil }):

@@ -14,21 +14,23 @@ import (
 // occupy no worker and use no attempts.
 type Limit struct {
 	Name string
-	// Amount is the capacity. 0 keeps the amount of an existing limit, and -1 removes it. A limit without an amount
-	// only has an effect when paused.
+	// Amount is the capacity. With [Unlimited], only overrides, tiers and pauses apply. 0 keeps the current amount if
+	// one of the fields from Amounts on is set, and is rejected otherwise.
 	Amount int64
 	// Per is the time window of a rate limit: tasks may use Amount within any such window. 0 limits concurrent use.
 	Per time.Duration
-	// By lists up to 4 labels, outermost first; each value gets its own amount. Tasks without a value aren't counted.
+	// By lists up to 4 labels, outermost first; each value gets its own amount.
 	By []string
-	// Queues lists the queues to which the limit applies; empty means all.
+	// Queues lists the queues to which the limit applies; nil means all.
 	Queues []string
 	// Unit is the unit that is counted, as passed to [Cost] and [Job.Used]. Without one, each attempt counts as 1.
 	Unit string
-	// Amounts overrides Amount per [LimitKey]. 0 means unlimited, and -1 removes the override.
+	// Amounts overrides Amount per [LimitKey]; -1 removes the override. 0 is valid only for UnlimitedKeys.
 	Amounts map[string]int64
 	// Tiers is like Amounts, for patterns in which an asterisk replaces whole values, such as "*/paid".
 	Tiers map[string]int64
+	// UnlimitedKeys and UnlimitedTiers are exempt from Amount. A [LimitInfo] also has them in Amounts and Tiers, with 0.
+	UnlimitedKeys, UnlimitedTiers []string
 	// Smooth spreads claims evenly over Per, instead of allowing the whole amount in one burst.
 	Smooth Switch
 	// CountFromEnd starts each claim's window when its attempt ends, so that an external API never sees more than Amount.
@@ -112,6 +114,9 @@ type limitMessage struct {
 	Tiers        map[string]wire.Int `json:"tiers,omitempty"`
 	Smooth       *bool               `json:"smooth,omitempty"`
 	CountFromEnd *bool               `json:"countFromEnd,omitempty"`
+
+	UnlimitedKeys  []string `json:"unlimitedKeys,omitempty"`
+	UnlimitedTiers []string `json:"unlimitedTiers,omitempty"`
 }
 
 type limitsResponse struct {
@@ -131,6 +136,7 @@ func (a *limitsResponse) info(limit limitMessage) LimitInfo {
 	info := LimitInfo{IsPreparing: slices.Contains(a.Preparing, limit.Name), Limit: Limit{
 		Name: limit.Name, Per: limit.Per.Duration(), By: limit.By, Queues: limit.Queues, Unit: limit.Unit,
 		Amounts: wire.Convert[int64](limit.Amounts), Tiers: wire.Convert[int64](limit.Tiers),
+		UnlimitedKeys: limit.UnlimitedKeys, UnlimitedTiers: limit.UnlimitedTiers,
 		Smooth: switchOf(limit.Smooth), CountFromEnd: switchOf(limit.CountFromEnd),
 	}}
 	for _, claims := range a.Uncounted {
@@ -159,18 +165,23 @@ func (c *Client) SetLimit(ctx context.Context, limit Limit) error {
 	if limit.Per > 0 && limit.Per < time.Millisecond {
 		return errorf(ErrInvalid, "Per is %v; specify a unit, as in 60*time.Second", limit.Per)
 	}
+	if limit.Queues != nil && len(limit.Queues) == 0 {
+		return errorf(ErrInvalid, "Queues is empty; use nil to cover all queues")
+	}
+	entries := len(limit.Amounts) + len(limit.Tiers) + len(limit.UnlimitedKeys) + len(limit.UnlimitedTiers)
+	if limit.Amount == 0 && entries == 0 && limit.Smooth == 0 && limit.CountFromEnd == 0 {
+		return errorf(ErrInvalid, "Amount must not be 0; to stop work, use PauseLimit; for no limit, use Unlimited")
+	}
 	message := limitMessage{
 		Name: limit.Name, Per: wire.Seconds(limit.Per), By: limit.By, Queues: limit.Queues, Unit: limit.Unit,
 		Amounts: wire.Convert[wire.Int](limit.Amounts), Tiers: wire.Convert[wire.Int](limit.Tiers),
+		UnlimitedKeys: limit.UnlimitedKeys, UnlimitedTiers: limit.UnlimitedTiers,
 		Smooth: limit.Smooth.message(), CountFromEnd: limit.CountFromEnd.message(),
 	}
 	if limit.Per%time.Second > 0 {
 		c.log().Warn("the limit's period is rounded up to whole seconds", "limit", limit.Name, "from", limit.Per, "to", message.Per.Duration())
 	}
-	// The server rejects other negative amounts.
-	if amount := wire.Int(limit.Amount); amount == -1 {
-		message.Amount = new(wire.Int)
-	} else if amount != 0 {
+	if amount := wire.Int(limit.Amount); amount != 0 {
 		message.Amount = &amount
 	}
 	return c.changeLimit(ctx, "SetLimit", limit.Name, fields{"limit": message})

@@ -16,6 +16,8 @@ const DefaultQueue = "default"
 // functionKey is the metadata key that names a task's function.
 const functionKey = "function"
 
+const invalidAttempts = "MaxAttempts must be at least 1, which never retries, or Unlimited"
+
 const defaultCapSeconds, defaultJitterPercent = 3600, 20
 
 // Option configures a task. The definition's options are applied first, then those of the arguments (see [HasOptions]),
@@ -66,7 +68,7 @@ func (s *settings) fallbacks() (backoff wire.Backoff, maxAttempts wire.Int) {
 		backoff = *s.request.RetryBackoff
 	}
 	if !s.request.QueueMaxAttempts {
-		maxAttempts = s.request.MaxAttempts
+		maxAttempts = max(s.request.MaxAttempts, 0)
 	}
 	return backoff, maxAttempts
 }
@@ -123,9 +125,16 @@ func ExpiresIn(span time.Duration) Option {
 	return option(func(s *settings) { s.request.ExpiresIn = max(wire.Seconds(span), 1) })
 }
 
-// MaxAttempts sets the number of failures after which the task is dead; 0 retries indefinitely. The default is the
-// queue's setting, or else 25.
+// MaxAttempts sets the number of failures after which the task is dead; [Unlimited] retries indefinitely. The default
+// is the queue's setting, or else 25.
 func MaxAttempts(attempts int) Option {
+	// The protocol's 0 is unlimited, and a negative number is invalid.
+	switch attempts {
+	case Unlimited:
+		attempts = 0
+	case 0:
+		attempts = -1
+	}
 	return option(func(s *settings) { s.request.MaxAttempts, s.request.QueueMaxAttempts = wire.Int(attempts), false })
 }
 

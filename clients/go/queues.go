@@ -8,50 +8,67 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
-// QueueSetting is an argument of [Client.SetQueue]. A value of 0 means no limit, or the server's default.
+// Unlimited removes a limit or a maximum. 0 is rejected instead, because it could mean "none"; to stop work, use a pause.
+const Unlimited = -1
+
+// QueueSetting is an argument of [Client.SetQueue]. [Unlimited] removes a limit, and a duration of 0 restores the
+// default.
 type QueueSetting struct {
 	fields fields
+	err    error
+}
+
+func setting(name string, value any) QueueSetting {
+	return QueueSetting{fields: fields{name: value}}
+}
+
+// retention rejects a plain number, which is nanoseconds, and would delete everything.
+func retention(name string, span time.Duration) QueueSetting {
+	if span > 0 && span < time.Second {
+		return QueueSetting{err: errorf(ErrInvalid, "%s is %v; specify a unit, as in 7*24*time.Hour", name, span)}
+	}
+	return setting(name, wire.Seconds(span))
 }
 
 // MaxInFlight sets the queue's concurrency limit: the maximum number of in-flight tasks across all workers.
 func MaxInFlight(tasks int) QueueSetting {
-	return QueueSetting{fields{"maxInFlight": wire.Int(tasks)}}
+	return setting("maxInFlight", wire.Int(tasks))
 }
 
 // MaxWaiting sets the maximum number of waiting tasks. Further submits fail with [ErrFull].
 func MaxWaiting(tasks int) QueueSetting {
-	return QueueSetting{fields{"maxWaiting": wire.Int(tasks)}}
+	return setting("maxWaiting", wire.Int(tasks))
 }
 
 // RateLimit lets all workers together start at most this many tasks in any period of the given length, which is rounded
 // up to seconds. It replaces [MaxClaimsPerSecond].
 func RateLimit(tasks int, per time.Duration) QueueSetting {
-	return QueueSetting{fields{"rateLimit": fields{"amount": wire.Int(tasks), "per": wire.Seconds(per)}}}
+	return setting("rateLimit", fields{"amount": wire.Int(tasks), "per": wire.Seconds(per)})
 }
 
 // MaxClaimsPerSecond limits the average rate of the queue's claims. Unlike [RateLimit], it allows bursts.
 func MaxClaimsPerSecond(claims int) QueueSetting {
-	return QueueSetting{fields{"maxClaimsPerS": wire.Int(claims)}}
+	return setting("maxClaimsPerS", wire.Int(claims))
 }
 
 // GroupBy sets the [Label] whose value is a task's group, such as its customer. An empty label disables grouping.
 func GroupBy(label string) QueueSetting {
-	return QueueSetting{fields{"groupBy": label}}
+	return setting("groupBy", label)
 }
 
 // MaxInFlightPerGroup sets the maximum number of in-flight tasks in each group.
 func MaxInFlightPerGroup(tasks int) QueueSetting {
-	return QueueSetting{fields{"maxInFlightPerGroup": wire.Int(tasks)}}
+	return setting("maxInFlightPerGroup", wire.Int(tasks))
 }
 
 // MaxWaitingPerGroup is like [MaxWaiting], for each group.
 func MaxWaitingPerGroup(tasks int) QueueSetting {
-	return QueueSetting{fields{"maxWaitingPerGroup": wire.Int(tasks)}}
+	return setting("maxWaitingPerGroup", wire.Int(tasks))
 }
 
 // Fair enables fair scheduling between groups, regardless of how many tasks each has.
 func Fair(is bool) QueueSetting {
-	return QueueSetting{fields{"fair": is}}
+	return setting("fair", is)
 }
 
 // Weights sets the weights of groups in fair scheduling, from 1 to 1,000; the default is 1. Only the given groups
@@ -60,7 +77,7 @@ func Weights(weights map[string]int64) QueueSetting {
 	if len(weights) == 0 {
 		return QueueSetting{}
 	}
-	return QueueSetting{fields{"weights": wire.Convert[wire.Int](weights)}}
+	return setting("weights", wire.Convert[wire.Int](weights))
 }
 
 // OrderBy makes tasks with the same values of these labels run one at a time, in submission order. Without labels, it
@@ -69,84 +86,87 @@ func OrderBy(labels ...string) QueueSetting {
 	if len(labels) == 0 {
 		labels = []string{""}
 	}
-	return QueueSetting{fields{"orderBy": labels}}
+	return setting("orderBy", labels)
 }
 
 // DeadStopsOrder makes a dead task block the tasks behind it until it is requeued or canceled.
 func DeadStopsOrder(does bool) QueueSetting {
-	return QueueSetting{fields{"deadStopsOrder": does}}
+	return setting("deadStopsOrder", does)
 }
 
 // DueOrder makes retries and scheduled tasks join the queue when they become due, instead of keeping the position of
 // their submit. It requires cluster version 8.
 func DueOrder(enabled bool) QueueSetting {
-	return QueueSetting{fields{"dueOrder": enabled}}
+	return setting("dueOrder", enabled)
 }
 
 // Retention sets how long finished tasks stay in the archive.
 func Retention(span time.Duration) QueueSetting {
-	return QueueSetting{fields{"retention": wire.Seconds(span)}}
+	return retention("retention", span)
 }
 
 // MaxBytes sets the maximum size of a queue's unfinished and dead tasks, with their steps and messages. Further submits
 // and messages fail with [ErrFull]. It requires cluster version 7.
 func MaxBytes(bytes int64) QueueSetting {
-	return QueueSetting{fields{"maxBytes": wire.Int(bytes)}}
+	return setting("maxBytes", wire.Int(bytes))
 }
 
-// DeadRetention sets how long dead tasks are kept before they are purged; 0 means indefinitely. It requires cluster
+// DeadRetention sets how long dead tasks are kept before they are purged, or [Unlimited]. It requires cluster
 // version 7.
 func DeadRetention(span time.Duration) QueueSetting {
-	return QueueSetting{fields{"deadRetention": wire.Seconds(span)}}
+	return retention("deadRetention", span)
 }
 
 // PayloadRetention sets how long finished tasks keep their payloads and step values. With a negative duration, they
 // keep none, whatever the server's default.
 func PayloadRetention(span time.Duration) QueueSetting {
-	return QueueSetting{fields{"payloadRetention": wire.Seconds(span)}}
+	return retention("payloadRetention", span)
 }
 
 // AcceptableWait sets how long tasks may wait before a notification is sent. With a negative duration, any wait is
 // acceptable. It requires cluster version 8.
 func AcceptableWait(span time.Duration) QueueSetting {
-	return QueueSetting{fields{"acceptableWait": wire.Seconds(span)}}
+	return setting("acceptableWait", wire.Seconds(span))
 }
 
 // QueueTimeLimit makes the server fail attempts that run for longer, even if their [TimeLimit] is longer. The handler's
 // context then ends with a cause that matches [ErrTimeLimit] and [ErrLeaseLost]. It requires cluster version 9, and before
 // version 10, the cause is ErrLeaseLost.
 func QueueTimeLimit(span time.Duration) QueueSetting {
-	return QueueSetting{fields{"timeLimit": wire.Seconds(span)}}
+	return setting("timeLimit", wire.Seconds(span))
 }
 
 // DefaultTimeout sets the timeout of tasks that are submitted without one. It is a lease duration, which a worker's
 // [Lease] overrides, so it doesn't limit the run time.
 func DefaultTimeout(span time.Duration) QueueSetting {
-	return QueueSetting{fields{"defaultTimeout": wire.Seconds(span)}}
+	return setting("defaultTimeout", wire.Seconds(span))
 }
 
 // DefaultClaimTimeout sets the lease duration if neither the claim nor the task has one. This library's workers always
 // use their own [Lease].
 func DefaultClaimTimeout(span time.Duration) QueueSetting {
-	return QueueSetting{fields{"defaultClaimTimeout": wire.Seconds(span)}}
+	return setting("defaultClaimTimeout", wire.Seconds(span))
 }
 
 // DefaultMaxAttempts applies to tasks without [MaxAttempts].
 func DefaultMaxAttempts(attempts int) QueueSetting {
-	return QueueSetting{fields{"defaultMaxAttempts": wire.Int(attempts)}}
+	return setting("defaultMaxAttempts", wire.Int(attempts))
 }
 
 // DefaultBackoff applies to tasks without a [Backoff]. The zero value removes the setting.
 func DefaultBackoff(backoff Backoff) QueueSetting {
-	return QueueSetting{fields{"defaultRetryBackoff": backoff.message()}}
+	return setting("defaultRetryBackoff", backoff.message())
 }
 
 // SetQueue changes the given settings of a queue and keeps the others. Settings apply across all workers. The queue may
 // be empty.
 func (c *Client) SetQueue(ctx context.Context, queue string, settings ...QueueSetting) error {
 	request := fields{"queue": queue}
-	for _, setting := range settings {
-		maps.Copy(request, setting.fields)
+	for _, given := range settings {
+		if given.err != nil {
+			return given.err
+		}
+		maps.Copy(request, given.fields)
 	}
 	return c.change(ctx, "SetQueue", request, &struct{}{})
 }
@@ -154,12 +174,12 @@ func (c *Client) SetQueue(ctx context.Context, queue string, settings ...QueueSe
 // PauseQueue prevents the tasks of a queue from being claimed for the given duration, or until [Client.ResumeQueue] if
 // it is 0. Submits still succeed.
 func (c *Client) PauseQueue(ctx context.Context, queue string, span time.Duration, reason string) error {
-	return c.SetQueue(ctx, queue, QueueSetting{fields{"paused": true, "pauseFor": wire.Seconds(span), "pauseReason": reason}})
+	return c.SetQueue(ctx, queue, QueueSetting{fields: fields{"paused": true, "pauseFor": wire.Seconds(span), "pauseReason": reason}})
 }
 
 // ResumeQueue resumes a paused queue.
 func (c *Client) ResumeQueue(ctx context.Context, queue string) error {
-	return c.SetQueue(ctx, queue, QueueSetting{fields{"paused": false}})
+	return c.SetQueue(ctx, queue, QueueSetting{fields: fields{"paused": false}})
 }
 
 // QueueInfo holds a queue's current task counts and its settings.

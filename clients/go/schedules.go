@@ -68,12 +68,13 @@ type ScheduleOutcome struct {
 // scheduleRequest keeps its task as raw JSON, so that updating a schedule preserves fields that this client doesn't
 // know.
 type scheduleRequest struct {
-	Name     string          `json:"name"`
-	Cron     string          `json:"cron"`
-	TimeZone string          `json:"timeZone,omitempty"`
-	Missed   Missed          `json:"missed,omitempty"`
-	Paused   bool            `json:"paused,omitempty"`
-	Task     json.RawMessage `json:"task,omitempty"`
+	Name      string          `json:"name"`
+	Cron      string          `json:"cron"`
+	TimeZone  string          `json:"timeZone,omitempty"`
+	Missed    Missed          `json:"missed,omitempty"`
+	Paused    *bool           `json:"paused,omitempty"`
+	KeepPause bool            `json:"keepPause,omitempty"`
+	Task      json.RawMessage `json:"task,omitempty"`
 }
 
 type scheduleMessage struct {
@@ -96,7 +97,7 @@ func (m *scheduleMessage) info() ScheduleInfo {
 	// Without a task, both stay empty.
 	_ = json.Unmarshal(m.Task, &task)
 	return ScheduleInfo{
-		Schedule: Schedule{m.Name, m.Cron, m.TimeZone, m.Missed}, Paused: m.Paused,
+		Schedule: Schedule{m.Name, m.Cron, m.TimeZone, m.Missed}, Paused: m.Paused != nil && *m.Paused,
 		Queue: task.Queue, Function: task.Metadata[functionKey], Owner: task.Metadata[ownerKey],
 		Next: m.NextTick.Time(), Last: m.LastTick.Time(), LastUUID: m.LastTaskUUID,
 		Submitted: int64(m.Submitted), Skipped: int64(m.Skipped),
@@ -112,15 +113,10 @@ func (c *Client) PutSchedule(ctx context.Context, schedule Schedule, task Submis
 	if err != nil {
 		return ScheduleInfo{}, err
 	}
-	request := scheduleRequest{Name: schedule.Name, Cron: schedule.Cron, TimeZone: schedule.TimeZone, Missed: schedule.Missed}
+	request := scheduleRequest{Name: schedule.Name, Cron: schedule.Cron, TimeZone: schedule.TimeZone, Missed: schedule.Missed, KeepPause: true}
 	if request.Task, err = json.Marshal(submit); err != nil {
 		return ScheduleInfo{}, callError("PutSchedule", err)
 	}
-	known, err := c.findSchedule(ctx, schedule.Name)
-	if err != nil {
-		return ScheduleInfo{}, err
-	}
-	request.Paused = known != nil && known.Paused
 	return c.putSchedule(ctx, request)
 }
 
@@ -201,7 +197,7 @@ func (c *Client) pauseSchedule(ctx context.Context, name string, paused bool) er
 	if err != nil || known == nil {
 		return orNoSchedule(err, name)
 	}
-	known.Paused = paused
+	known.Paused = &paused
 	_, err = c.putSchedule(ctx, known.scheduleRequest)
 	return err
 }

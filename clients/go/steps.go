@@ -196,6 +196,8 @@ func (j *Job) stepPolicy(ctx context.Context, name string, options []Option) (_ 
 	switch {
 	case !reflect.DeepEqual(given.with(reset), defaults(name).with(reset)):
 		return nil, 0, j.journal.Fail(name, "a step accepts only the options MaxAttempts, Backoff and TimeLimit")
+	case given.request.MaxAttempts < 0:
+		return nil, 0, j.journal.Fail(name, invalidAttempts)
 	case given.timeLimit <= 0:
 		return nil, 0, j.journal.Fail(name, fmt.Sprintf("a step's TimeLimit must be positive, got %v", given.timeLimit))
 	case StepKey(ctx) != "":

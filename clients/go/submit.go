@@ -199,6 +199,9 @@ func (s Submission) request() (*wire.Submit, error) {
 	if request.Queue == "" {
 		return nil, errorf(ErrInvalid, "a Submission is empty; create one with the With method of a definition")
 	}
+	if request.MaxAttempts < 0 {
+		return nil, errorf(ErrInvalid, invalidAttempts)
+	}
 	texts := slices.AppendSeq([]string{request.Queue, request.UniqueKey, request.Run}, maps.Keys(request.Costs))
 	for key, value := range request.Metadata {
 		texts = append(texts, key, value)

@@ -59,6 +59,8 @@ settings:
 applySettings:
   # Also removes the queue settings, limits and schedules that `settings` omits, including those created with commands or the dashboard.
   prune: false
+  # Permits a retention that deletes tasks or payloads immediately; otherwise the hook fails. Set it for one upgrade. Rollbacks ignore it.
+  confirmDeletion: false
   # Additional client options, as for test.extraArgs.
   extraArgs: []
 

@@ -78,7 +78,7 @@ func TestQueueSettings(t *testing.T) {
 	equal(t, size.StoredBytes["tasks"], size.LiveBytes)
 
 	is(t, client.ResumeQueue(ctx, "q"), nil)
-	is(t, client.SetQueue(ctx, "q", corndogs.MaxInFlight(0), corndogs.DeadStopsOrder(false), corndogs.OrderBy(), corndogs.DefaultBackoff(corndogs.Backoff{})), nil)
+	is(t, client.SetQueue(ctx, "q", corndogs.MaxInFlight(corndogs.Unlimited), corndogs.DeadStopsOrder(false), corndogs.OrderBy(), corndogs.DefaultBackoff(corndogs.Backoff{})), nil)
 	want.Paused, want.PauseReason, want.MaxInFlight, want.OrderBy, want.DeadStopsOrder, want.DefaultBackoff = false, "", 0, nil, false, corndogs.Backoff{}
 	equal(t, must(client.GetQueue(ctx, "q"))(t), want)
 }
@@ -88,8 +88,24 @@ func TestARateLimitReplacesMaxClaimsPerSecond(t *testing.T) {
 	is(t, client.SetQueue(ctx, "q", corndogs.MaxClaimsPerSecond(9)), nil)
 	is(t, client.SetQueue(ctx, "q", corndogs.RateLimit(30, time.Minute)), nil)
 	equal(t, must(client.GetQueue(ctx, "q"))(t), corndogs.QueueInfo{RateLimit: 30, RateLimitPer: time.Minute})
-	is(t, client.SetQueue(ctx, "q", corndogs.RateLimit(0, 0)), nil)
+	is(t, client.SetQueue(ctx, "q", corndogs.RateLimit(corndogs.Unlimited, 0)), nil)
 	equal(t, must(client.GetQueue(ctx, "q"))(t), corndogs.QueueInfo{})
+}
+
+func TestZeroAndEmptyValuesAreRejected(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	for _, setting := range []corndogs.QueueSetting{
+		corndogs.MaxInFlight(0), corndogs.RateLimit(0, time.Minute), corndogs.DeadRetention(0), corndogs.DeadRetention(7),
+	} {
+		is(t, client.SetQueue(ctx, "q", setting), corndogs.ErrInvalid)
+	}
+	for _, limit := range []corndogs.Limit{{}, {Amounts: map[string]int64{"acme": 0}}, {Amount: 1, Queues: []string{}}} {
+		limit.Name, limit.By = "calls", []string{"org"}
+		is(t, client.SetLimit(ctx, limit), corndogs.ErrInvalid)
+	}
+	is(t, client.SetLimit(ctx, corndogs.Limit{Name: "calls", Amount: 1, By: []string{"org"}, UnlimitedKeys: []string{"acme"}}), nil)
+	is(t, client.SetLimit(ctx, must(client.GetLimit(ctx, "calls"))(t).Limit), nil)
+	equal(t, must(client.GetLimitUse(ctx, "calls", "acme"))(t).Amount, 0)
 }
 
 func TestLimitsAreSetChangedPausedAndRemoved(t *testing.T) {

@@ -48,7 +48,7 @@ func TestARowMakesTheTaskThatASubmitMakes(t *testing.T) {
 		blob.With(corndogs.Raw("\x00\xff")),
 		blob.With(corndogs.Raw("")),
 		double.With(number{7}, corndogs.Queue("mail"), corndogs.Priority(math.MaxInt64), corndogs.NotBefore(time.Now().Add(time.Hour)),
-			corndogs.ExpiresIn(time.Minute), corndogs.MaxAttempts(0), corndogs.Backoff{Initial: time.Minute, Cap: time.Hour, Factor: 1.5, Jitter: 0.1},
+			corndogs.ExpiresIn(time.Minute), corndogs.MaxAttempts(corndogs.Unlimited), corndogs.Backoff{Initial: time.Minute, Cap: time.Hour, Factor: 1.5, Jitter: 0.1},
 			corndogs.Replace("order-7"), corndogs.Label("byWhom", `Zoë \u0000`), corndogs.Cost("tokens", 1<<40), corndogs.InRun("night")),
 	} {
 		direct := must(client.Submit(ctx, task))(t)

@@ -47,7 +47,8 @@ func TestTheQueuesDefaultsCountUnlessATaskHasItsOwn(t *testing.T) {
 	equal(t, must(note.Submit(ctx, client, number{}))(t).MaxAttempts, 25)
 	is(t, client.SetQueue(ctx, corndogs.DefaultQueue, corndogs.DefaultMaxAttempts(4)), nil)
 	equal(t, must(note.Submit(ctx, client, number{}))(t).MaxAttempts, 4)
-	equal(t, must(note.Submit(ctx, client, number{}, corndogs.MaxAttempts(0)))(t).MaxAttempts, 0)
+	is(t, errorOf(note.Submit(ctx, client, number{}, corndogs.MaxAttempts(0))), corndogs.ErrInvalid)
+	equal(t, must(note.Submit(ctx, client, number{}, corndogs.MaxAttempts(corndogs.Unlimited)))(t).MaxAttempts, 0)
 }
 
 func TestADelayCountsFromTheSubmit(t *testing.T) {

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, Generic, TypeVar
 
 from ._proto.steps_pb2 import StepRetry
-from ._protocol import cost_units
+from ._protocol import cost_units, scalars
 from ._runtime.cancellation import Cancellation
 from ._steps.journal import Journal, deferring_cancel
 from ._steps.memory_store import direct_journal
@@ -85,14 +85,13 @@ class Job(Steps, Generic[T]):
         """Gives a step its own retry policy: `job.retrying(max_attempts=3).step("ship", ship, order)`.
 
         The task is suspended between the attempts. The final failure is saved, and raises StepFailed in every replay.
-        A `max_attempts` of 0 is unlimited. A timedelta is a fixed delay, and None the server's exponential backoff.
+        A `max_attempts` of -1 is unlimited. A timedelta is a fixed delay, and None the server's exponential backoff.
         The function can raise Dead to fail immediately, or Retry to choose the delay.
 
         After `timeout`, an attempt fails with TimeoutError. A coroutine is then cancelled. An ordinary function runs in
         its own thread, which continues until it returns or checks `cancelled`; its value is discarded.
         """
-        if not isinstance(max_attempts, int) or max_attempts < 0:
-            raise ValueError(f"max_attempts: must be an integer of at least 0, got {max_attempts!r}")
+        attempts = scalars.max_attempts(max_attempts)
         if not isinstance(backoff, RetryBackoff | timedelta | None):
             raise TypeError(f"backoff: must be a RetryBackoff or a timedelta, got {backoff!r}")
         if not isinstance(timeout, timedelta | None):
@@ -102,7 +101,7 @@ class Job(Steps, Generic[T]):
         if isinstance(max_attempts, DefaultAttempts) and isinstance(backoff, RetryBackoff) and backoff.cap is None:
             backoff = replace(backoff, cap=max(backoff.initial, DEFAULT_BACKOFF.cap or backoff.initial))
         timeout_s = None if timeout is None else timeout.total_seconds()
-        return Retrying(self._journal(), partial(_step_retry, max_attempts, backoff), timeout_s)
+        return Retrying(self._journal(), partial(_step_retry, attempts, backoff), timeout_s)
 
     def report(self, done: float = 0, total: float = 0, text: str = "") -> None:
         """Reports progress, for clients that inspect the task. It is safe to call often and from any thread: only the

@@ -14,7 +14,6 @@ from ._proto import limits_pb2
 from ._protocol import scalars
 from ._protocol.dataclass_mapping import to_dataclass
 from ._protocol.queue_settings import without_none
-from ._runtime.warn_once import warn_once
 from ._status import Code
 from ._transport.nodes import Nodes
 
@@ -78,7 +77,7 @@ class Limit:
     per: timedelta | None
     """The time window; if None, units are released when the attempt ends."""
     amounts: Mapping[str, int]
-    """Per-key overrides of `amount`."""
+    """Per-key overrides of `amount`; 0 is an unlimited key."""
     is_preparing: bool
     """Whether the limit is not enforced yet, because existing tasks are still being indexed by its keys."""
     uses: tuple[LimitUse, ...]
@@ -104,10 +103,12 @@ class Limits:
         *,
         per: timedelta | None = None,
         by: str | Sequence[str] = (),
-        queues: str | Sequence[str] = (),
+        queues: str | Sequence[str] | None = None,
         unit: str = "",
         amounts: Mapping[Any, float] | None = None,
         tiers: Mapping[Any, float] | None = None,
+        unlimited_keys: Sequence[Key] = (),
+        unlimited_tiers: Sequence[Key] = (),
         smooth: bool | None = None,
         count_from_end: bool | None = None,
     ) -> Limit:
@@ -117,8 +118,8 @@ class Limits:
         rate limit). `by` lists metadata keys, such as the labels of a task function; each value gets its own amount.
         Without `queues`, the limit applies to all queues. Without a `unit`, each claim counts as 1; with one (a quota),
         a task counts as its `costs` at first, and later as what it has `used`. `amounts` are per-key overrides, such as
-        {"acme": 500}; -1 removes an override. An amount of 0 means unlimited, so the limit only has an effect when
-        paused.
+        {"acme": 500}; `unlimited_keys` and `unlimited_tiers` are exempt from `amount`. -1 removes the amount, an override
+        or a tier. 0 is rejected; to stop work, use `pause`.
 
         `tiers` are amounts for patterns of keys, such as {"*/paid": 300} with by=["customer", "plan"]. `smooth` spreads
         claims evenly over `per`. With `count_from_end`, a claim counts until `per` after its attempt has ended.
@@ -126,17 +127,19 @@ class Limits:
         scalars.check_duration("per", per)
         if per is not None and per.microseconds:
             raise ValueError(f"per: must be whole seconds, got {per}; multiply the amount, and pass smooth=True")
-        if 0 in (*(amounts or {}).values(), *(tiers or {}).values()):
-            warn_once(f"limit {name!r}: an amount of 0 means unlimited; to block a key, pause it")
+        if queues is not None and not queues:
+            raise ValueError("queues: must not be empty; omit it to cover all queues")
         limit = limits_pb2.Limit(
             name=name,
-            queues=_texts(queues),
+            queues=_texts(queues or ()),
             by=_texts(by),
             unit=unit,
             amount=None if amount is None else _whole(amount),
             per=0 if per is None else scalars.seconds(per),
             amounts={_key(key): _whole(value) for key, value in (amounts or {}).items()},
             tiers={_key(key): _whole(value) for key, value in (tiers or {}).items()},
+            unlimited_keys=map(_key, _texts(unlimited_keys)),
+            unlimited_tiers=map(_key, _texts(unlimited_tiers)),
             **without_none(smooth=smooth, count_from_end=count_from_end),
         )
         stored = _limits(await self._change("SetLimit", limits_pb2.SetLimitRequest(limit=limit)))[0]
@@ -176,7 +179,7 @@ class Limits:
     async def _pause(self, name: str, key: Key, **fields: Any) -> None:
         request = limits_pb2.PauseLimitRequest(name=name, key="" if key is _WHOLE else _key(key), **fields)
         if key is not _WHOLE and not request.key:
-            warn_once(f"limit {name!r}: an empty key selects the whole limit; omit `key` if that is intended")
+            raise ValueError("key: must not be empty; omit it to select the whole limit")
         if not (await self._change("PauseLimit", request)).limits:
             raise errors.CorndogsError(f"limit {name!r} not found", Code.NOT_FOUND)
 
@@ -236,7 +239,7 @@ def _whole(amount: float) -> int:
     return int(amount)
 
 
-def _texts(given: str | Sequence[str]) -> Sequence[str]:
+def _texts(given: str | Sequence[Any]) -> Sequence[Any]:
     return (given,) if isinstance(given, str) else given
 
 

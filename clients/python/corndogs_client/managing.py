@@ -81,9 +81,13 @@ class Queues:
         pause_for: timedelta | None = None,
         pause_reason: str | None = None,
     ) -> QueueSettings:
-        """Changes the given settings and returns all settings. 0, an empty string or list, or timedelta(0) clears one.
+        """Changes the given settings and returns all settings.
 
-        `rate_limit` is a sliding window, which RateLimit(0) removes. It replaces `max_claims_per_s`, which allows bursts.
+        -1 removes a `max_` setting or `default_max_attempts`, and a negative `dead_retention` keeps dead tasks
+        indefinitely. 0 is rejected in these; to stop work, pause the queue. An empty string or list, or timedelta(0),
+        restores the default of any other setting.
+
+        `rate_limit` is a sliding window, which RateLimit(-1) removes. It replaces `max_claims_per_s`, which allows bursts.
 
         With `fair`, claims are scheduled fairly between the groups of `group_by`. `weights` gives some groups a larger
         share, as in {"acme": 3}; unlisted groups keep their weights. `order_by` lists metadata keys: tasks with the
@@ -229,20 +233,21 @@ class Schedules:
         task: Submit,
         *,
         time_zone: str = "",
-        paused: bool = False,
+        paused: bool | None = None,
         missed: Literal["last", "all", "none"] = "last",
     ) -> Schedule:
         """Creates a schedule, or replaces the one with that name.
 
         `cron` is an expression such as "0 3 * * *", and `time_zone` a name such as "Europe/Berlin" (default: UTC).
-        `missed` specifies which ticks are submitted late if no node could process them on time.
+        `missed` specifies which ticks are submitted late if no node could process them on time. A paused schedule
+        stays paused, unless `paused` is False.
         """
         request = self._request(name, cron, task, time_zone, paused, missed)
         answer = await self._nodes.call("ScheduleService/PutSchedule", request, schedules_pb2.PutScheduleResponse)
         return to_dataclass(Schedule, answer.schedule)
 
     def _request(
-        self, name: str, cron: str, task: Submit, time_zone: str, paused: bool, missed: str
+        self, name: str, cron: str, task: Submit, time_zone: str, paused: bool | None, missed: str
     ) -> schedules_pb2.PutScheduleRequest:
         if missed not in _MISSED:
             raise ValueError(f"missed: must be one of {', '.join(_MISSED)}, got {missed!r}")
@@ -252,7 +257,13 @@ class Schedules:
                 # Ticks don't belong to the trace that created their schedule.
                 submit.metadata.pop(key, None)
         return schedules_pb2.PutScheduleRequest(
-            name=name, cron=cron, time_zone=time_zone, paused=paused, missed=_MISSED[missed], task=submit
+            name=name,
+            cron=cron,
+            time_zone=time_zone,
+            paused=paused,
+            keep_pause=paused is None,
+            missed=_MISSED[missed],
+            task=submit,
         )
 
     async def get(self, name: str, *, ticks: int = 0) -> Schedule | None:

@@ -247,7 +247,7 @@ class Submit(_SubmitOptions):
     long the task may wait before it becomes dead. It is rounded up to whole seconds; None uses the server's default,
     and NO_TIMEOUT disables it. For claims, `claim_timeout` overrides it, and a Worker's lease overrides both.
 
-    Once `max_attempts` attempts have failed or timed out, the task moves to the state `dead` (the dead-letter queue); 0
+    Once `max_attempts` attempts have failed or timed out, the task moves to the state `dead` (the dead-letter queue); -1
     retries indefinitely. `retry_backoff` is the delay after each such attempt; None leaves the delay to the worker. If
     you omit these two, the queue's settings take precedence over the defaults here.
 
@@ -357,7 +357,7 @@ def _encoded_settings(has_default_backoff: bool, *values: Any) -> bytes:
         timeout=scalars.timeout(given.timeout),
         priority=given.priority,
         claim_timeout=0 if given.claim_timeout is None else scalars.seconds(given.claim_timeout),
-        max_attempts=given.max_attempts,
+        max_attempts=scalars.max_attempts(given.max_attempts),
         retry_backoff=None if given.retry_backoff is None else given.retry_backoff._to_message(),
         queue_max_attempts=isinstance(given.max_attempts, DefaultAttempts),
         queue_retry_backoff=has_default_backoff,

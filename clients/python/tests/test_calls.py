@@ -96,7 +96,7 @@ def test_what_is_left_out_takes_the_defaults(server):
         assert (task.payload, task.decode()) == (b"", None)
         assert (task.timeout, task.expires_at, task.not_before, task.claim_timeout) == (None, None, None, None)
         assert (task.max_attempts, task.retry_backoff, task.last_error) == (25, DEFAULT_BACKOFF, "")
-        endless = await client.submit(Submit(max_attempts=0, retry_backoff=None))
+        endless = await client.submit(Submit(max_attempts=-1, retry_backoff=None))
         assert (endless.max_attempts, endless.retry_backoff) == (0, None)
         assert await client.get(UNKNOWN) is None
 
@@ -112,7 +112,7 @@ def test_a_queues_retries_replace_the_clients_defaults(server):
     async def script(client):
         task = await client.submit(Submit("q"))
         assert (task.max_attempts, task.retry_backoff.initial) == (3, 9 * SECOND)
-        task = await client.submit(Submit("q", max_attempts=0, retry_backoff=None))
+        task = await client.submit(Submit("q", max_attempts=-1, retry_backoff=None))
         assert (task.max_attempts, task.retry_backoff) == (0, None)
         task = await client.submit(Submit("q", max_attempts=25))
         assert (task.max_attempts, task.retry_backoff.initial) == (25, 9 * SECOND)

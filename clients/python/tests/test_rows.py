@@ -29,7 +29,7 @@ EVERYTHING = Submit(
     unique_key="order-7",
     unique_mode="replace",
     metadata={"byWhom": "Zoë 🌭", "path": "\\u0000"},
-    max_attempts=0,
+    max_attempts=-1,
     retry_backoff=RetryBackoff(timedelta(seconds=10), timedelta(minutes=1), 150, 10),
     keep_result=True,
     expires_in=timedelta(hours=1),

@@ -18,6 +18,7 @@ from corndogs_client import (
     Claim,
     Client,
     Dataclass,
+    InvalidArgument,
     ResultMissing,
     Submit,
     SyncClient,
@@ -77,7 +78,7 @@ def test_result_reports_a_cancellation_after_a_failure(app):
         app.result(task)
 
 
-def test_limits_take_integer_keys_and_reject_what_they_would_misread(app, caplog):
+def test_limits_take_integer_keys_and_reject_what_they_would_misread(app):
     limits, name = app.client.limits, app.name
     options = {"tiers": {("paid", "*"): 9}, "smooth": True, "count_from_end": True}
     limit = limits.set(f"{name}-plans", 1, per=SECOND, by=["plan", "id"], queues=f"{name}-plans", **options)
@@ -92,8 +93,15 @@ def test_limits_take_integer_keys_and_reject_what_they_would_misread(app, caplog
     assert app.client.queues.set(name, group_by="id", max_waiting_per_group=3).max_waiting_per_group == 3
     with pytest.raises(TypeError, match="key"):
         limits.pause(name, SECOND, key=None)
-    limits.pause(name, key="")
-    assert "an empty key selects the whole limit" in caplog.text
+    with pytest.raises(ValueError, match="key: must not be empty"):
+        limits.pause(name, key="")
+    with pytest.raises(ValueError, match="queues: must not be empty"):
+        limits.set(name, 1, queues=[])
+    with pytest.raises(InvalidArgument, match="unlimited_keys"):
+        limits.set(name, amounts={42: 0})
+    assert limits.set(name, unlimited_keys=[42]).amounts == {"42": 0, "420": 6}
+    with pytest.raises(ValueError, match="-1 for no limit"):
+        app.client.submit(Submit(name, max_attempts=0))
     with pytest.raises(ValueError, match="whole seconds"):
         limits.set(name, 10, per=SECOND / 10)
 

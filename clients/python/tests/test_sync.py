@@ -94,7 +94,7 @@ def test_queues(client):
     assert queue.figures.waiting == 1
     assert queue.figures.paused_since is not None
     assert [settings.queue for settings in client.queues.list()] == ["q"]
-    client.queues.set("q", max_in_flight=0, paused=False)
+    client.queues.set("q", max_in_flight=-1, paused=False)
     assert client.queues.get("q").settings.max_in_flight == 0
     client.complete(client.claim(Claim("q", worker="w")))
     lines = {line.state: line for line in client.queues.figures("q")}
@@ -108,7 +108,7 @@ def test_queues(client):
 def test_rate_limit_is_set_and_removed(app):
     limit = RateLimit(20, 2 * SECOND)
     assert app.client.queues.set(app.name, rate_limit=limit).rate_limit == limit
-    assert app.client.queues.set(app.name, rate_limit=RateLimit(0)).rate_limit is None
+    assert app.client.queues.set(app.name, rate_limit=RateLimit(-1)).rate_limit is None
     with pytest.raises(ValueError, match="whole seconds"):
         app.client.queues.set(app.name, rate_limit=RateLimit(1, SECOND / 10))
 

@@ -27,6 +27,19 @@ pub fn to_s(duration: Duration) -> i64 {
     i64::try_from(rounded).unwrap_or(i64::MAX).max(1)
 }
 
+/// Converts a maximum of attempts. The protocol's 0 is unlimited, so a given 0 becomes -1, which is invalid.
+pub fn to_max_attempts(attempts: u32) -> i64 {
+    match attempts {
+        0 => -1,
+        u32::MAX => 0,
+        attempts => attempts.into(),
+    }
+}
+
+/// The error for 0 attempts.
+pub const NO_ATTEMPTS: &str =
+    "max_attempts must not be 0; for no retries, use 1; for no limit, use u32::MAX";
+
 /// Converts seconds to a duration, where 0 means none.
 pub fn optional_from_s(seconds: i64) -> Option<Duration> {
     let seconds = u64::try_from(seconds).ok()?;

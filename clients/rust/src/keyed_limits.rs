@@ -40,9 +40,13 @@ impl Limit {
         }
     }
 
-    /// Applies the limit only to the tasks of these queues.
+    /// Applies the limit only to the tasks of these queues. An empty list is rejected.
     pub fn queues<Q: Into<String>>(mut self, queues: impl IntoIterator<Item = Q>) -> Self {
         self.limit.queues = queues.into_iter().map(Into::into).collect();
+        if self.limit.queues.is_empty() {
+            // The server rejects this, whereas an empty list would mean all queues.
+            self.limit.queues.push(String::new());
+        }
         self
     }
 
@@ -59,7 +63,7 @@ impl Limit {
     }
 
     /// Sets the capacity: how much tasks may use concurrently or, if the limit has a period, within [any such
-    /// time](Self::per) window.
+    /// time](Self::per) window. -1 removes it. The server rejects 0; to stop work, use [`Client::pause_limit`].
     pub fn amount(mut self, amount: i64) -> Self {
         self.limit.amount = Some(amount);
         self
@@ -88,16 +92,28 @@ impl Limit {
         self
     }
 
-    /// Sets the capacity of all keys that match a pattern, such as `*/paid`. 0 means unlimited; -1 removes the tier.
+    /// Sets the capacity of all keys that match a pattern, such as `*/paid`. -1 removes the tier.
     pub fn tier(mut self, pattern: impl Into<String>, amount: i64) -> Self {
         self.limit.tiers.insert(pattern.into(), amount);
         self
     }
 
     /// Overrides the capacity for one key, such as `acme/ann`. Within a value, write `%2F` for a slash and `%25` for a
-    /// percent sign. 0 means unlimited, and -1 removes the override.
+    /// percent sign. -1 removes the override.
     pub fn amount_of(mut self, key: impl Into<String>, amount: i64) -> Self {
         self.limit.amounts.insert(key.into(), amount);
+        self
+    }
+
+    /// Exempts one key from the capacity.
+    pub fn unlimited_key(mut self, key: impl Into<String>) -> Self {
+        self.limit.unlimited_keys.push(key.into());
+        self
+    }
+
+    /// Exempts all keys that match a pattern from the capacity.
+    pub fn unlimited_tier(mut self, pattern: impl Into<String>) -> Self {
+        self.limit.unlimited_tiers.push(pattern.into());
         self
     }
 }

@@ -8,6 +8,7 @@ use crate::retry::NodeClient;
 use crate::{Client, Error, RetryBackoff};
 
 /// Changes to a queue's settings, for [`Client::set_queue`]. Settings that are not specified keep their values.
+/// The server rejects a limit of 0; to stop work, [`pause`](Self::pause) the queue.
 ///
 /// ```no_run
 /// # use corndogs_client::{Client, Error, QueueChange};
@@ -53,27 +54,27 @@ impl QueueChange {
         self
     }
 
-    /// The maximum number of tasks in flight (a concurrency limit); 0 means unlimited.
+    /// The maximum number of tasks in flight (a concurrency limit); -1 means unlimited.
     pub fn max_in_flight(mut self, tasks: i64) -> Self {
         self.request.max_in_flight = Some(tasks);
         self
     }
 
-    /// The maximum number of waiting tasks; 0 means unlimited.
+    /// The maximum number of waiting tasks; -1 means unlimited.
     pub fn max_waiting(mut self, tasks: i64) -> Self {
         self.request.max_waiting = Some(tasks);
         self
     }
 
     /// Allows at most `amount` claims in any period of `per`, rounded up to whole seconds. This replaces the queue's
-    /// rate limit, including [`Self::max_claims_per_s`]; an amount of 0 removes it. Requires cluster version 6.
+    /// rate limit, including [`Self::max_claims_per_s`]; an amount of -1 removes it. Requires cluster version 6.
     pub fn rate_limit(mut self, amount: i64, per: Duration) -> Self {
         let per = to_s(per);
         self.request.rate_limit = Some(RateLimit { amount, per });
         self
     }
 
-    /// The average number of claims per second; 0 means unlimited. Unlike [`Self::rate_limit`], this allows bursts of
+    /// The average number of claims per second; -1 means unlimited. Unlike [`Self::rate_limit`], this allows bursts of
     /// up to twice as many claims in one second.
     pub fn max_claims_per_s(mut self, claims: i64) -> Self {
         self.request.max_claims_per_s = Some(claims);
@@ -86,13 +87,13 @@ impl QueueChange {
         self
     }
 
-    /// The maximum number of tasks in flight for each group; 0 means unlimited.
+    /// The maximum number of tasks in flight for each group; -1 means unlimited.
     pub fn max_in_flight_per_group(mut self, tasks: i64) -> Self {
         self.request.max_in_flight_per_group = Some(tasks);
         self
     }
 
-    /// The maximum number of waiting tasks for each group; 0 means unlimited.
+    /// The maximum number of waiting tasks for each group; -1 means unlimited.
     pub fn max_waiting_per_group(mut self, tasks: i64) -> Self {
         self.request.max_waiting_per_group = Some(tasks);
         self
@@ -128,16 +129,16 @@ impl QueueChange {
         self
     }
 
-    /// The maximum size of the queue's unfinished and dead tasks, with their steps and messages; 0 means unlimited.
+    /// The maximum size of the queue's unfinished and dead tasks, with their steps and messages; -1 means unlimited.
     /// Requires cluster version 7.
     pub fn max_bytes(mut self, bytes: i64) -> Self {
         self.request.max_bytes = Some(bytes);
         self
     }
 
-    /// How long dead tasks are kept before they are purged; zero means indefinitely. Requires cluster version 7.
-    pub fn dead_retention(mut self, time: Duration) -> Self {
-        self.request.dead_retention = Some(seconds(time));
+    /// How long dead tasks are kept before they are purged; `None` means indefinitely. Requires cluster version 7.
+    pub fn dead_retention(mut self, time: impl Into<Option<Duration>>) -> Self {
+        self.request.dead_retention = Some(time.into().map_or(-1, seconds));
         self
     }
 
@@ -187,7 +188,7 @@ impl QueueChange {
         self
     }
 
-    /// The maximum number of attempts of tasks that don't set their own; 0 removes the setting.
+    /// The maximum number of attempts of tasks that don't set their own; -1 removes the setting.
     pub fn default_max_attempts(mut self, attempts: i64) -> Self {
         self.request.default_max_attempts = Some(attempts);
         self
@@ -210,7 +211,7 @@ fn seconds(time: Duration) -> i64 {
 fn ignored_setting(asked: &SetQueueRequest, settings: &QueueSettings) -> Option<&'static str> {
     let has_order = asked.order_by.iter().any(|key| !key.is_empty());
     let is_ignored = |limit: RateLimit| match limit.amount {
-        0 => settings.max_claims_per_s > asked.max_claims_per_s(),
+        ..=0 => settings.max_claims_per_s > asked.max_claims_per_s().max(0),
         _ => settings.rate_limit.is_none(),
     };
     [

@@ -169,10 +169,10 @@ impl<C> Submit<C> {
         self
     }
 
-    /// How many attempts may fail or time out before the task is dead; 0 means unlimited. The default is the queue's
+    /// How many attempts may fail or time out before the task is dead; [`u32::MAX`] means unlimited. The default is the queue's
     /// setting, or else 25.
     pub fn max_attempts(mut self, attempts: u32) -> Self {
-        self.request.max_attempts = attempts.into();
+        self.request.max_attempts = crate::convert::to_max_attempts(attempts);
         self.request.queue_max_attempts = Some(false);
         self
     }
@@ -252,8 +252,11 @@ impl<C> Submit<C> {
     /// Converts the task to a protocol request.
     ///
     /// # Errors
-    /// [`Error::Payload`] if the payload can't be serialized as JSON.
+    /// [`Error::Payload`] if the payload can't be serialized as JSON, and [`Error::Invalid`] for 0 attempts.
     pub fn into_request(mut self) -> Result<SubmitTaskRequest, Error> {
+        if self.request.max_attempts < 0 {
+            return Err(Error::Invalid(crate::convert::NO_ATTEMPTS.to_owned()));
+        }
         task_context::propagate(&mut self.request);
         if self.shares_key && self.is_unique() {
             self.request.metadata.insert(SHARED_KEY.into(), "*".into());
@@ -353,9 +356,17 @@ mod tests {
             (by_default.max_attempts, by_default.retry_backoff),
             (25, backoff)
         );
-        let endless = Submit::json("mail", &1).max_attempts(0).retry_backoff(None);
+        let endless = Submit::json("mail", &1)
+            .max_attempts(u32::MAX)
+            .retry_backoff(None);
         let endless = endless.into_request().unwrap();
         assert_eq!((endless.max_attempts, endless.retry_backoff), (0, None));
+    }
+
+    #[test]
+    fn zero_attempts_are_rejected() {
+        let submit = Submit::json("mail", &1).max_attempts(0);
+        assert!(matches!(submit.into_request(), Err(Error::Invalid(_))));
     }
 
     #[test]

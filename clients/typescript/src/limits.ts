@@ -12,8 +12,8 @@ export type LimitKey = string | number | bigint | readonly (string | number | bi
 
 /** The definition of a limit. `per`, `by` and `unit` can't be changed later. */
 export interface LimitOptions {
-  /** The capacity. Without it, the limit only has an effect when paused. */
-  amount?: number;
+  /** The capacity, or `"off"`, so that only overrides, tiers and pauses apply. 0 is rejected; to stop work, use `pause`. */
+  amount?: number | "off";
   /**
    * The time window of a rate limit, after which units are released. Without it, they are released when the attempt
    * ends.
@@ -25,10 +25,14 @@ export interface LimitOptions {
   unit?: string;
   /** The queues to which the limit applies. Default: all. */
   queues?: string | readonly string[];
-  /** Per-key overrides of `amount`, such as `{ "acme/ann": 500 }`. 0 means unlimited, and -1 removes the override. */
+  /** Per-key overrides of `amount`, such as `{ "acme/ann": 500 }`. -1 removes the override. */
   amounts?: Readonly<Record<string, number>>;
   /** Like `amounts`, for patterns in which an asterisk matches any value, such as `{ "acme/*": 300 }`. */
   tiers?: Readonly<Record<string, number>>;
+  /** Keys that are exempt from `amount`. */
+  unlimitedKeys?: readonly string[];
+  /** Patterns whose keys are exempt from `amount`. */
+  unlimitedTiers?: readonly string[];
   /** Spreads claims evenly over `per`, instead of allowing a burst. */
   smooth?: boolean;
   /** Starts `per` when an attempt ends, so that an external API never sees more than `amount` calls in it. */
@@ -94,6 +98,7 @@ interface Response {
 }
 
 const KEYS_SHOWN = 100;
+const OPTIONS = "amount per by unit queues amounts tiers unlimitedKeys unlimitedTiers smooth countFromEnd".split(" ");
 
 function useOf(use: WireUsage & { key?: string }): LimitUse {
   return {
@@ -153,12 +158,13 @@ export class Limits {
 
   /** Creates a limit, or changes the given fields of the limit with this name. */
   async set(name: string, wanted: LimitOptions, options?: ChangeOptions): Promise<void> {
-    checkNames(wanted, ["amount", "per", "by", "unit", "queues", "amounts", "tiers", "smooth", "countFromEnd"]);
+    checkNames(wanted, OPTIONS);
+    if (wanted.queues?.length === 0) throw new TypeError("queues: must not be empty; omit it to cover all queues");
     const { amount, per, by = [], queues = [], ...same } = wanted;
     const limit = {
       name,
       ...same,
-      amount: int64("amount", amount),
+      amount: amount === "off" ? -1 : int64("amount", amount),
       per: seconds("per", per),
       by: [by].flat(),
       queues: [queues].flat(),

@@ -8,21 +8,21 @@ import { callVersion6 } from "./task-values.js";
 import type { Backoff } from "./types.js";
 import * as wire from "./wire.js";
 
-/** The settings of a queue. 0 and empty mean no limit, or the server's default. */
+/** The settings of a queue. `"off"` removes a limit, and 0 is rejected; to stop work, pause the queue. In other settings, 0 is the default. */
 export interface QueueSettings {
   /** The concurrency limit: the maximum number of in-flight tasks across all workers. */
-  maxInFlight: number;
+  maxInFlight: number | "off";
   /** At most `amount` tasks start in any period of `per`. It replaces `maxClaimsPerSecond`, and `null` removes both. */
   rateLimit?: { amount: number; per: Span } | null;
   /** The average number of tasks that start per second. Unlike `rateLimit`, it allows bursts of up to twice as many. */
-  maxClaimsPerSecond: number;
+  maxClaimsPerSecond: number | "off";
   /** The maximum number of waiting tasks; further submits throw {@link ResourceExhausted}. */
-  maxWaiting: number;
+  maxWaiting: number | "off";
   /** The label whose value is a task's group. */
   groupBy: string;
-  maxInFlightPerGroup: number;
+  maxInFlightPerGroup: number | "off";
   /** Like `maxWaiting`, for each group. */
-  maxWaitingPerGroup: number;
+  maxWaitingPerGroup: number | "off";
   /** Whether claims are scheduled fairly between groups. */
   fair: boolean;
   /** The weights of groups in fair scheduling; the default is 1. An update keeps unlisted groups, and 0 removes one. */
@@ -38,9 +38,9 @@ export interface QueueSettings {
   /** How long finished tasks keep their inputs and step values. */
   payloadRetention?: Span | "off";
   /** The maximum of {@link Queue.liveBytes}; further submits and messages throw {@link ResourceExhausted}. */
-  maxBytes?: number;
-  /** How long dead tasks are kept before they are purged. */
-  deadRetention?: Span;
+  maxBytes?: number | "off";
+  /** How long dead tasks are kept before they are purged; with `"off"`, they are never purged. */
+  deadRetention?: Span | "off";
   /** How long tasks may wait before a notification is sent; with `"off"`, any wait is acceptable. */
   acceptableWait?: Span | "off";
   /**
@@ -53,7 +53,7 @@ export interface QueueSettings {
   /** The lease duration if neither the claim nor the task has one. This library's workers always use their own. */
   defaultClaimTimeout?: Span;
   /** Applies to tasks that don't set `maxAttempts`. */
-  defaultMaxAttempts: number;
+  defaultMaxAttempts: number | "off";
   /** Applies to tasks that don't set `backoff`. */
   defaultBackoff: Backoff | null;
 }
@@ -83,8 +83,8 @@ export interface PauseOptions extends ChangeOptions {
 }
 
 const COUNTS = ["maxInFlight", "maxWaiting", "maxInFlightPerGroup", "maxWaitingPerGroup", "defaultMaxAttempts"] as const;
-const SPANS = ["retention", "deadRetention", "defaultTimeout", "defaultClaimTimeout", "timeLimit"] as const;
-const SPANS_OR_OFF = ["payloadRetention", "acceptableWait"] as const;
+const SPANS = ["retention", "defaultTimeout", "defaultClaimTimeout", "timeLimit"] as const;
+const SPANS_OR_OFF = ["payloadRetention", "deadRetention", "acceptableWait"] as const;
 const OTHERS = [
   "rateLimit",
   "maxClaimsPerSecond",
@@ -119,20 +119,23 @@ function backoffIn({ initial, cap, factorPercent, jitterPercent }: wire.Backoff)
 }
 
 function rateLimitOf(limit: { amount: number; per: Span }): WireSettings["rateLimit"] {
-  // The server would read a missing amount as 0, which removes the limit.
   return { amount: int64("rateLimit.amount", limit.amount ?? NaN), per: seconds("rateLimit.per", limit.per) };
 }
+
+const limitOf = (name: string, limit: number | "off" | undefined) => (limit === "off" ? -1 : int64(name, limit));
+
+const limitIn = (limit: wire.Int64 | undefined) => Number(limit ?? 0) || "off";
 
 function settingsIn(said: WireSettings = {}): QueueSettings {
   const spans = [...SPANS, ...SPANS_OR_OFF].filter((name) => Number(said[name] ?? 0) !== 0);
   return {
-    maxInFlight: Number(said.maxInFlight ?? 0),
+    maxInFlight: limitIn(said.maxInFlight),
     ...(said.rateLimit && { rateLimit: { amount: Number(said.rateLimit.amount), per: { seconds: Number(said.rateLimit.per) } } }),
-    maxClaimsPerSecond: Number(said.maxClaimsPerS ?? 0),
-    maxWaiting: Number(said.maxWaiting ?? 0),
+    maxClaimsPerSecond: limitIn(said.maxClaimsPerS),
+    maxWaiting: limitIn(said.maxWaiting),
     groupBy: said.groupBy ?? "",
-    maxInFlightPerGroup: Number(said.maxInFlightPerGroup ?? 0),
-    maxWaitingPerGroup: Number(said.maxWaitingPerGroup ?? 0),
+    maxInFlightPerGroup: limitIn(said.maxInFlightPerGroup),
+    maxWaitingPerGroup: limitIn(said.maxWaitingPerGroup),
     fair: said.fair ?? false,
     weights: wire.numbers(said.weights),
     orderBy: said.orderBy ?? [],
@@ -141,7 +144,7 @@ function settingsIn(said: WireSettings = {}): QueueSettings {
     retention: { seconds: 0 },
     ...Object.fromEntries(spans.map((name) => [name, Number(said[name]) < 0 ? "off" : { seconds: Number(said[name]) }])),
     ...(said.maxBytes && { maxBytes: Number(said.maxBytes) }),
-    defaultMaxAttempts: Number(said.defaultMaxAttempts ?? 0),
+    defaultMaxAttempts: limitIn(said.defaultMaxAttempts),
     defaultBackoff: said.defaultRetryBackoff ? backoffIn(said.defaultRetryBackoff) : null,
   };
 }
@@ -162,12 +165,12 @@ export class Queues {
     const request = {
       queue,
       ...same,
-      ...Object.fromEntries(COUNTS.map((name) => [name, int64(name, settings[name])])),
+      ...Object.fromEntries(COUNTS.map((name) => [name, limitOf(name, settings[name])])),
       ...Object.fromEntries(SPANS.map((name) => [name, seconds(name, settings[name])])),
       ...Object.fromEntries(SPANS_OR_OFF.map((name) => [name, settings[name] === "off" ? -1 : seconds(name, settings[name])])),
-      maxClaimsPerS: int64("maxClaimsPerSecond", maxClaimsPerSecond),
+      maxClaimsPerS: limitOf("maxClaimsPerSecond", maxClaimsPerSecond),
       rateLimit: rateLimit === null ? {} : rateLimit && rateLimitOf(rateLimit),
-      maxBytes: int64("maxBytes", settings.maxBytes),
+      maxBytes: limitOf("maxBytes", settings.maxBytes),
       defaultRetryBackoff: defaultBackoff === null ? {} : defaultBackoff && backoffOf(defaultBackoff),
       // The server treats an empty list as "unchanged".
       orderBy: orderBy?.length === 0 ? [""] : orderBy,

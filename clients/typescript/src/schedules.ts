@@ -136,7 +136,8 @@ export class Schedules {
       task: await requestOf(task, { isTemplate: true, warn: this.#caller.warn }),
       timeZone: options.timeZone,
       missed: options.missed && `MISSED_TICKS_${options.missed.toUpperCase()}`,
-      paused: options.paused ?? (await this.get(name, options))?.paused,
+      paused: options.paused,
+      keepPause: options.paused === undefined,
     };
     return scheduleOf((await this.#caller.call<{ schedule: WireSchedule }>("PutSchedule", request, options)).schedule);
   }

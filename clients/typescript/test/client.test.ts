@@ -152,6 +152,9 @@ describe("a client", { concurrency: true }, () => {
     const limited = await client.queues.set("rate", { rateLimit });
     assert.deepEqual((await client.queues.set("rate", limited)).rateLimit, rateLimit);
     assert.equal((await client.queues.set("rate", { rateLimit: null })).rateLimit, undefined);
+    await assert.rejects(client.queues.set("rate", { maxInFlight: 0 }), /pause the queue/);
+    await assert.rejects(client.limits.set("none", { amount: 1, queues: [] }), /must not be empty/);
+    await assert.rejects(client.limits.set("none", { by: "org", amounts: { acme: 0 } }), /unlimited_keys/);
     assert.deepEqual((await client.queues.set("ordered", { orderBy: ["org"] })).orderBy, ["org"]);
     assert.deepEqual((await client.queues.set("ordered", { orderBy: [] })).orderBy, []);
 

@@ -1,7 +1,7 @@
 //! The queue settings that are one number or switch. Their table drives validation, the conversions between the public and
 //! the stored messages, merging, resetting, display and the version gate.
 //!
-//! 0 is always the default. The other settings (pauses, groups, weights, ordering, the backoff and the rate limit) each have
+//! A stored 0 is always the default. The other settings (pauses, groups, weights, ordering, the backoff and the rate limit) each have
 //! rules of their own.
 
 use std::ops::RangeInclusive;
@@ -11,6 +11,8 @@ use crate::version::Gate;
 
 /// The maximum number of tasks, bytes or seconds in most settings.
 pub const MAX: i64 = 1 << 40;
+/// Removes a limit in a request.
+pub const OFF: i64 = -1;
 const YEAR_S: i64 = 365 * 24 * 3600;
 
 macro_rules! scalars {
@@ -44,7 +46,7 @@ scalars! {
     default_timeout          default_timeout_s        Seconds       MAX        1
     default_claim_timeout    default_claim_timeout_s  Seconds       MAX        1
     retention                retention_s              Seconds       MAX        1
-    dead_retention           dead_retention_s         Seconds       MAX        7
+    dead_retention           dead_retention_s         Lifetime      MAX        7
     max_bytes                max_bytes                Bytes         MAX        7
     payload_retention        payload_retention_s      SecondsOrOff  MAX        6
     acceptable_wait          acceptable_wait_s        SecondsOrOff  YEAR_S     8
@@ -64,6 +66,8 @@ pub enum Unit {
     Seconds,
     /// A duration, for which 0 is the server's default and -1 is off.
     SecondsOrOff,
+    /// How long something is kept that is otherwise kept indefinitely.
+    Lifetime,
 }
 
 /// A row of the table.
@@ -86,9 +90,30 @@ pub struct Scalar {
 }
 
 impl Scalar {
-    /// Its valid values.
+    /// Its valid stored values.
     pub fn range(&self) -> RangeInclusive<i64> {
         -i64::from(self.unit == Unit::SecondsOrOff)..=self.max
+    }
+
+    /// Whether it is a limit, for which 0 could be read as "none". A request removes it with [`OFF`] instead.
+    pub fn is_limit(&self) -> bool {
+        matches!(self.unit, Unit::Count | Unit::Bytes | Unit::Lifetime)
+    }
+
+    /// The value with which a request sets a stored value.
+    pub fn to_requested(&self, stored: i64) -> i64 {
+        match stored {
+            0 if self.is_limit() => OFF,
+            stored => stored,
+        }
+    }
+
+    /// The value that is stored for a valid request.
+    pub fn to_stored(&self, requested: i64) -> i64 {
+        match requested {
+            OFF if self.is_limit() => 0,
+            requested => requested,
+        }
     }
 }
 

@@ -159,7 +159,7 @@ pub fn set_limit_request(limit: &Limit) -> SetLimitRequest {
         queues: limit.queues.clone(),
         by: limit.by.clone(),
         unit: limit.unit.clone(),
-        amount: Some(limit.amount),
+        amount: Some(if limit.amount == 0 { -1 } else { limit.amount }),
         per: limit.per_s,
         amounts: limit.amounts.clone().into_iter().collect(),
         ..Default::default()

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use corndogs_console::CommandError;
+use corndogs_protocol::queue_settings::OFF;
 
-use crate::config::value::parse_seconds;
+use crate::config::value::{is_keyword, parse_seconds};
 
 /// Words that users type for periods, each with the equivalent duration.
 const PERIOD_ALIASES: [(&[&str], &str); 7] = [
@@ -33,6 +34,37 @@ pub fn parse_units(text: &str) -> Result<i64, String> {
         Some(number) => format!("must be a whole number; write {number}"),
         None => "must be a whole number, such as 100".to_owned(),
     })
+}
+
+/// Parses a limit with `parse`, or `off` as [`OFF`]. 0 is rejected with the remedy for "none", which it may have meant.
+pub fn parse_limit(
+    text: &str,
+    remedy: &str,
+    parse: impl Fn(&str) -> Result<i64, String>,
+) -> Result<i64, String> {
+    if is_keyword(text, "off") || is_keyword(text, "unlimited") {
+        return Ok(OFF);
+    }
+    match text.trim().parse().or_else(|_| parse(text))? {
+        limit @ 1.. => Ok(limit),
+        _ => Err(format!(
+            "must be greater than 0; {remedy}; for no limit, use off"
+        )),
+    }
+}
+
+/// Parses the amount of a named limit.
+pub fn parse_amount(text: &str) -> Result<i64, String> {
+    parse_limit(
+        text,
+        "to stop work, use `corndogs limit pause`",
+        parse_units,
+    )
+}
+
+/// Parses a maximum of attempts.
+pub fn parse_attempts(text: &str) -> Result<i64, String> {
+    parse_limit(text, "for no retries, use 1", parse_units)
 }
 
 /// Parses a rate such as `100/m` or `100 per minute` into an amount and a duration.
@@ -86,14 +118,14 @@ pub fn parse_pause_duration(text: &str) -> Result<i64, String> {
     }
 }
 
-/// Parses the amount for one key, such as `acme=500`. The key may itself contain `=`.
+/// Parses the amount for one key, such as `acme=500`. The key may itself contain `=`. As in a response, 0 is unlimited.
 pub fn parse_override(text: &str) -> Result<(String, i64), String> {
     let (key, amount) = text
         .rsplit_once('=')
         .ok_or("must be KEY=UNITS, such as acme=500")?;
     let amount = match amount {
         "default" | "-1" => -1,
-        amount => parse_units(amount)?,
+        amount => parse_amount(amount)?.max(0),
     };
     Ok((key.to_owned(), amount))
 }
@@ -171,5 +203,7 @@ mod tests {
         assert_eq!(parse_override("a=b=5"), Ok(("a=b".to_owned(), 5)));
         assert_eq!(parse_override("acme=default"), Ok(("acme".to_owned(), -1)));
         assert!(parse_override("acme").is_err());
+        assert_eq!(parse_override("acme=off"), Ok(("acme".to_owned(), 0)));
+        assert!(parse_override("acme=0").unwrap_err().contains("pause"));
     }
 }

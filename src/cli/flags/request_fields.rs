@@ -11,7 +11,7 @@ use corndogs_console::notice::print_note;
 
 use super::backoff::RetryBackoffFlags;
 use super::payload::PayloadFlags;
-use crate::cli::flags::amounts::{collect_units, parse_cost};
+use crate::cli::flags::amounts::{collect_units, parse_attempts, parse_cost, parse_limit};
 use crate::clock;
 use crate::config::time_parser::{self, RelativeDirection as When, format_in_system_zone};
 use crate::config::value::{parse_milliseconds, parse_seconds};
@@ -71,16 +71,16 @@ pub struct SubmitFlags {
     /// Lease duration (visibility timeout) of a claim, overriding --timeout: seconds, or a duration.
     #[arg(long, value_name = "TIMEOUT", value_parser = parse_seconds, default_value = "0", allow_negative_numbers = true)]
     claim_timeout: i64,
-    /// Number of failed or timed-out attempts after which the task moves to the dead-letter queue (the state dead); 0
-    /// means unlimited [default: the queue's setting, else unlimited].
-    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    /// Number of failed or timed-out attempts after which the task moves to the dead-letter queue (the state dead), or
+    /// off for unlimited attempts [default: the queue's setting, else unlimited].
+    #[arg(long, value_name = "N", value_parser = parse_attempts, allow_negative_numbers = true)]
     max_attempts: Option<i64>,
     /// The number of retries after the first attempt; the same as --max-attempts N+1.
     #[arg(long = "max-retries", value_name = "N", value_parser = parse_retries, conflicts_with = "max_attempts")]
     attempts_from_retries: Option<i64>,
-    /// Expire the task if no worker starts it within this time after it becomes claimable: seconds, or a duration; 0
-    /// means never.
-    #[arg(long, value_name = "DURATION", value_parser = parse_seconds, default_value = "0", hide_default_value = true)]
+    /// Expire the task if no worker starts it within this time after it becomes claimable: seconds, a duration, or
+    /// off.
+    #[arg(long, value_name = "DURATION", value_parser = parse_expires_in, default_value = "off", hide_default_value = true)]
     expires_in: i64,
     /// Dependency that must complete before this task can be claimed. Repeat the option, or separate UUIDs with commas.
     #[arg(long, value_name = "UUID", value_delimiter = ',', value_parser = parse_list_item, alias = "depends-on")]
@@ -180,7 +180,7 @@ impl SubmitFlags {
             unique_key: self.unique_key,
             metadata,
             claim_timeout: self.claim_timeout,
-            max_attempts: max_attempts.unwrap_or_default(),
+            max_attempts: max_attempts.unwrap_or_default().max(0),
             queue_max_attempts: max_attempts.map(|_| false),
             queue_retry_backoff: None,
             retry_backoff: None,
@@ -342,6 +342,10 @@ fn parse_delay(text: &str) -> Result<i64, String> {
         seconds @ 1.. => parse_future_time(&format!("{seconds}s")),
         _ => Err("must not be negative".to_owned()),
     }
+}
+
+fn parse_expires_in(text: &str) -> Result<i64, String> {
+    Ok(parse_limit(text, "the shortest time is 1s", parse_seconds)?.max(0))
 }
 
 /// Parses a number of retries into a number of attempts.

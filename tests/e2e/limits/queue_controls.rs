@@ -428,7 +428,7 @@ async fn a_queues_retries_go_before_those_of_clients() {
         assert_eq!((task.max_attempts, initial), retries, "{request:?}");
     }
     let removed = SetQueueRequest {
-        default_max_attempts: Some(0),
+        default_max_attempts: Some(-1),
         default_retry_backoff: Some(RetryBackoff::default()),
         ..settings()
     };

@@ -62,7 +62,7 @@ async fn shortened_retention_purges_only_the_dead_tasks_of_its_queue() {
             .unwrap();
         api.submit(task(queue, "", 0)).await.unwrap();
     }
-    read(&server, "queue set purged --dead-retention 1s", "").await;
+    read(&server, "queue set purged --dead-retention 1s --yes", "").await;
     let overview = wait_until("the dead tasks are purged", async || {
         let response = api.client.get_overview(GetOverviewRequest::default());
         Some(response.await.unwrap().into_inner()).filter(|overview| overview.dead <= 300)

@@ -87,7 +87,9 @@ async fn earlier_cluster_version_rejects_a_setting_but_accepts_its_default() {
             queue: "q".into(),
             ..Default::default()
         };
-        setting.request.set(&mut request, Some(0));
+        setting
+            .request
+            .set(&mut request, Some(setting.to_requested(0)));
         api.client.set_queue(request.clone()).await.unwrap();
         setting.request.set(&mut request, Some(1));
         let status = api.client.set_queue(request).await.unwrap_err();

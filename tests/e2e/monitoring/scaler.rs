@@ -109,7 +109,7 @@ async fn only_work_that_can_be_done_counts() {
     set(&mut api, limited).await;
     assert_eq!(keda.workers(&mail).await.unwrap(), 3);
     let slow = SetQueueRequest {
-        max_in_flight: Some(0),
+        max_in_flight: Some(-1),
         max_claims_per_s: Some(2),
         ..Default::default()
     };

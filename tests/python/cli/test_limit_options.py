@@ -100,7 +100,7 @@ def test_options_are_shown_and_mistakes_are_reported(cli: Cli) -> None:
     )
     assert "spreads claims evenly" in said(cli, "task", "get", second)
     assert "use --tier" in run(cli, "limit set calls --for */paid=5")
-    assert "is now unlimited" in run(cli, "limit set calls --for acme/free=0")
+    assert "limit pause" in run(cli, "limit set calls --for acme/free=0", USAGE)
     assert "no longer applies to b" in run(cli, "limit set calls -q a")
     assert "whole values" in run(cli, "limit set calls --tier ac*/paid=5", FAILED)
     assert "customer/plan" in run(cli, "limit set calls --tier *=5", FAILED)

@@ -131,6 +131,8 @@ class Generator:
         if "by" in limit:
             amounts = {f"{key}/a%2Fb": self.random.choice([0, self.number()]) for key in self.random.sample(ODD, 3)}
             limit |= self.some(amounts=amounts, tiers={"*/paid": self.number(), "a.b/*": 0})
+            for entries, unlimited in ("amounts", "unlimitedKeys"), ("tiers", "unlimitedTiers"):
+                limit[unlimited] = [key for key, amount in limit.get(entries, {}).items() if amount == 0]
         call(self.server, "SetLimit", {"limit": {"name": name, "queues": [name, f"{name}, too"], **limit}})
 
     def schedule(self, name: str) -> None:
@@ -227,9 +229,9 @@ def test_explicit_defaults_are_no_difference(sh: Settings) -> None:
     queue, limit = '[queue.q]\nretry-initial = "1s"\n', "[limit.l]\n"
     schedule = '[schedule.s]\ncron = "@daily"\n'
     sh.apply(queue + limit + schedule)
-    queue += 'max-in-flight = 0\nfair = false\nweight.a = 1\nretry-cap = 0\nretry-factor-percent = 200\nrate-limit = "off"\n'
+    queue += 'max-in-flight = "off"\nfair = false\nweight.a = 1\nretry-cap = 0\nretry-factor-percent = 200\nrate-limit = "off"\n'
     queue += 'order-by = []\ngroup-by = ""\npayload-retention = "default"\ndead-retention = "forever"\n[queue.plain]\n'
-    limit += "amount = 0\nsmooth = false\nfor = {}\n"
+    limit += "amount = 'off'\nsmooth = false\nfor = {}\n"
     schedule += 'time-zone = "UTC"\nmissed = "Last"\nstate = "submitted"\nqueue = "default"\npaused = false\npriority = 0\n'
     assert sh.diff(queue + limit + schedule, code=DONE) == "No changes.\n"
 
@@ -243,7 +245,7 @@ MISTAKES = [
     ("[queue.mail.eu]", 'needs quotes, as in [queue."mail.eu"]'),
     ("[queu.q]", "expected a table [queue.NAME]"),
     ("[queue.q]\nretention = 7d", "durations need quotes"),
-    ("[queue.q]\nretention = 'soon'", 'retention: invalid value "soon": must be a number of seconds or a duration'),
+    ("[queue.q]\nretention = 'soon'", 'retention: invalid value "soon": must be whole seconds with a unit'),
     ("[queue.q]\nmax-attempts = 1.5", 'max-attempts: invalid value "1.5": must be a whole number'),
     ("[queue.q]\nmax-attempts = -1", "max-attempts: must be from 0 to"),
     ("[queue.q]\nmax-attempts = [1]", "max-attempts: must be a single"),
@@ -322,12 +324,12 @@ def test_full_tables_can_be_replaced(sh: Settings) -> None:
 
 def test_immutable_fields_of_a_limit_are_rejected(sh: Settings) -> None:
     keys = {"queue": "queue = 'q'", "by": "by = 'a'", "unit": "unit = 'u'", "per": "per = 5"}
-    limit = "[queue.q]\nretention = 5\n[limit.l]\n" + "\n".join(keys.values())
+    limit = "[queue.q]\nretention = '5s'\n[limit.l]\n" + "\n".join(keys.values())
     sh.apply(limit)
     before = sh.export()
     changes = [(key, line, "") for key, line in keys.items()] + [("by", "'a'", "'b'"), ("per", "per = 5", "per = 6")]
     for key, old, new in changes:
-        error = sh.apply(limit.replace(old, new).replace("retention = 5", "retention = 6"), code=USAGE)
+        error = sh.apply(limit.replace(old, new).replace("'5s'", "'6s'"), code=USAGE)
         assert f"{key}: cannot be changed" in error and "--prune" in error
     assert sh.export() == before
 
@@ -436,7 +438,7 @@ def test_missing_roles_are_reported_before_any_change(guarded: Server, tmp_path:
     reader, team, deployer = (Settings(guarded.port) for _ in range(3))
     for sh, name in [(reader, "reader"), (team, "team"), (deployer, "deployer")]:
         sh.address += ["--token-file", str(tmp_path / name)]
-    own = "[queue.mail]\nretention = 5\n[limit.own]\nqueue = 'mail-eu'\n"
+    own = "[queue.mail]\nretention = '5s'\n[limit.own]\nqueue = 'mail-eu'\n"
     assert "3 to create" in reader.diff(SAMPLE)
     assert "requires the role operate" in reader.apply(SAMPLE, code=FAILED)
     for other, place in [("[queue.sms]", "the queue sms"), ("[limit.l]", "all queues"), ("[schedule.s]\nevery = 60", "all queues")]:
@@ -476,4 +478,4 @@ def test_calls_beyond_the_callers_limit_are_retried(start: Any, tmp_path: Path) 
     rules = '[anybody]\nmay = [{ roles = ["operate"], queues = ["*"] }]\nlimits = { calls = 2 }\n'
     (tmp_path / "access.toml").write_text(rules)
     sh = Settings(start("--access", str(tmp_path / "access.toml")).port)
-    assert "12 created" in sh.apply("".join(f"[queue.q{number}]\nretention = 5\n" for number in range(12)))
+    assert "12 created" in sh.apply("".join(f"[queue.q{number}]\nretention = '5s'\n" for number in range(12)))

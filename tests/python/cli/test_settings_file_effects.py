@@ -32,7 +32,7 @@ def test_shorter_retentions_count_the_tasks_that_they_delete(sh: Settings, tmp_p
     finished, dead = [finish(sh), finish(sh)], sh.failed("broken", -1)
     assert effects(sh, "[queue.mail]\nretention = '1h'\ndead-retention = '1h'\npayload-retention = '1h'") == []
     expected = ["would delete 2 finished tasks", "would delete the kept payloads of 2 finished tasks", "would delete 1 dead task"]
-    file = "[queue.mail]\nretention = 1\ndead-retention = 1\npayload-retention = 1"
+    file = "[queue.mail]\nretention = '1s'\ndead-retention = '1s'\npayload-retention = '1s'"
     until(lambda: effects(sh, file) == expected)
 
     (tmp_path / "file").write_text(file)
@@ -40,8 +40,9 @@ def test_shorter_retentions_count_the_tasks_that_they_delete(sh: Settings, tmp_p
     assert code == FAILED and expected[0] in shown
     sh("limit set obsolete --amount 1")
     assert expected[0] in sh.apply(file, "--prune", USAGE)
-    assert sh.apply(file + "\nmax-attempts = 2", "--keep-retentions").count("because the file's would delete") == 3
-    assert (sh.queue("mail")["payload_retention"], sh.queue("mail")["default_max_attempts"]) == (86_400, 2)
+    for options in "", "--prune --confirm-prune":
+        assert sh.apply(file + "\nmax-attempts = 2", options, USAGE).count("would delete") == 3
+    assert (sh.queue("mail")["payload_retention"], sh.queue("mail")["default_max_attempts"]) == (86_400, 0)
     assert (sh.listed("--status completed"), sh.listed("--status dead")) == (finished, [dead])
 
 
@@ -49,14 +50,14 @@ def test_omitted_queue_or_retention_never_deletes_tasks(start: Any) -> None:
     sh = Settings(start("--archive-retention", "1s").port)
     sh.apply("[queue.mail]\nretention = '1d'")
     uuid = finish(sh)
-    until(lambda: effects(sh, "[queue.mail]\nretention = 1") == ["would delete 1 finished task"])
+    until(lambda: effects(sh, "[queue.mail]\nretention = '1s'") == ["would delete 1 finished task"])
     for file, attempts in ("[queue.mail]\nmax-attempts = 3", 3), ("[queue.other]", 0):
         shown = sh.apply(file, "--prune --yes")
         assert "[queue.mail] keeps its retention, because the default would delete 1 finished task" in shown
         assert (sh.queue("mail")["retention"], sh.queue("mail")["default_max_attempts"]) == (86_400, attempts)
         sh.diff(file, "--prune", DONE)
     assert sh.listed("--status completed") == [uuid]
-    sh(shown.split("or run: corndogs ")[1].splitlines()[0])
+    sh(shown.split("or run: corndogs ")[1].splitlines()[0] + " --yes")
     assert sh.queue("mail")["retention"] == 0
 
 

@@ -1,8 +1,11 @@
 """The form with a queue's settings."""
 
+import time
+
 from accessibility import violations
 from dashboard_support import call, open_settings
 from playwright.sync_api import expect
+from polling import until
 from test_dashboard_limits import set_limit
 from test_dashboard_phone import PHONE, assert_fits_a_phone
 
@@ -57,6 +60,25 @@ def test_time_limit_is_saved_shown_and_removed(start, open_page):
         save(form, {"Time limit": text})
         assert settings(server).get("timeLimit") == stored
         expect(summary).to_contain_text(shown)
+
+
+def test_retention_requires_a_unit_and_a_deletion_requires_confirmation(start, open_page):
+    server = start()
+    uuid = call(server, "SubmitTask", {"queue": "mail"})["task"]["uuid"]
+    call(server, "CompleteTask", {"uuid": uuid})
+    page = open_page(server, "queue/mail")
+    form = open_settings(page)
+    assert save(form, {"Dead task retention": "30d"})["deadRetention"] == 30 * 86_400
+    assert save(form, {"Dead task retention": ""})["deadRetention"] == -1
+    old = {"queue": "mail", "isArchived": True}
+    until(lambda: call(server, "ListTasks", {"filter": {**old, "updatedBefore": str(time.time_ns() - 10**9)}}).get("tasks"))
+    for text, problem in [("7", "with the unit"), ("0s", "above 0"), ("1s", "would delete")]:
+        form.get_by_label("Archive retention").fill(text)
+        form.get_by_label("Archive retention").press("Enter")
+        expect(form.get_by_role("alert")).to_contain_text(problem)
+    assert settings(server) == {"queue": "mail"}
+    form.get_by_role("button", name="Save and delete").click()
+    expect(form.get_by_role("status")).to_contain_text("Saved: Archive retention")
 
 
 def test_save_has_no_silent_effect_on_other_settings(start, open_page):

@@ -86,6 +86,14 @@ def test_every_switch_accepts_a_boolean(kind: str) -> None:
     render({"settings": {kind: {"one": dict.fromkeys(switches, True)}}})
 
 
+@pytest.mark.parametrize("own", [{}, {"prune": True}, {"confirmDeletion": True}])
+def test_only_an_upgrade_with_confirm_deletion_may_delete_tasks(own: dict[str, bool]) -> None:
+    docs = documents({**MAIL, "applySettings": own})
+    [upgrade], [rollback] = commands(docs, "post-upgrade"), commands(docs, "post-rollback")
+    assert ("--yes" in upgrade, "--yes" in rollback) == ("confirmDeletion" in own, False)
+    assert ("--confirm-prune" in upgrade) == ("prune" in own)
+
+
 def test_paused_cluster_only_checks_the_value() -> None:
     docs = documents({**MAIL, "replicas": 0})
     assert commands(docs, "pre-upgrade") and not commands(docs, "post-upgrade")
@@ -108,7 +116,6 @@ def test_job_waits_in_its_command_and_fails_at_the_first_conflict_unless_the_ima
     for job in jobs:
         variables = {one["name"]: one["value"] for one in job["spec"]["template"]["spec"]["containers"][0]["env"]}
         assert variables["CORNDOGS_SETTINGS_WAIT"] == f"{job['spec']['activeDeadlineSeconds']}s"
-        assert ("CORNDOGS_SETTINGS_KEEP_RETENTIONS" in variables) == (job is rollback)
         assert job["spec"]["backoffLimit"] == retries
         assert job["metadata"]["annotations"]["helm.sh/hook-delete-policy"] == "before-hook-creation"
     assert [job["metadata"]["annotations"]["helm.sh/hook"] for job in (rollback, upgrade)] == ["post-rollback", "post-install,post-upgrade"]

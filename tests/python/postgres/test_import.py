@@ -185,7 +185,7 @@ def test_a_full_queue_holds_up_only_its_own_rows(importer, old, shared, queue):
     program = importer()
     until_left(program, old, held_up)
     assert uuids(claim_all(shared, f"{queue}-other")) == others
-    call(shared.port, "SetQueue", queue=queue, maxWaiting=0)
+    call(shared.port, "SetQueue", queue=queue, maxWaiting=-1)
     assert program.exit_code() == 0
     assert uuids(claim_all(shared, queue)) == [there, *held_up]
 

@@ -114,7 +114,7 @@ def test_a_full_queue_holds_up_only_its_own_rows(relay, outbox, shared, queue):
     program = relay()
     program.until(lambda: waiting_rows(outbox) == len(held_up))
     assert (uuids(claim_all(shared, f"{queue}-other")), refused_rows(outbox)) == ([other], {})
-    call(shared.port, "SetQueue", queue=queue, maxWaiting=0)
+    call(shared.port, "SetQueue", queue=queue, maxWaiting=-1)
     program.empties(outbox)
     assert sorted(uuids(claim_all(shared, queue))) == sorted([there, *held_up])
 
@@ -135,7 +135,7 @@ def test_a_join_waits_in_the_table_while_its_parts_are_there(parts, relay, outbo
     program = relay()
     program.until(lambda: task_of(shared, other) and waiting_rows(outbox) <= parts + 1)
     assert (waiting_rows(outbox), refused_rows(outbox)) == (parts + 1, {})
-    call(shared.port, "SetQueue", queue=queue, maxWaiting=0)
+    call(shared.port, "SetQueue", queue=queue, maxWaiting=-1)
     program.empties(outbox)
     assert task_of(shared, name)["join"]["left"] == str(parts)
 
@@ -160,7 +160,7 @@ def test_a_further_part_waits_in_the_table_while_its_join_is_there(relay, outbox
     [other] = insert(outbox, {"queue": f"{queue}-other"})
     program = relay()
     program.until(lambda: task_of(shared, other))
-    call(shared.port, "SetQueue", queue=queue, maxWaiting=0)
+    call(shared.port, "SetQueue", queue=queue, maxWaiting=-1)
     program.empties(outbox)
     assert refused_rows(outbox) == {}
     assert task_of(shared, join["uuid"])["join"]["left"] == "2"

@@ -27,18 +27,20 @@ def queue_differences(current: QueueSettings, declared: Mapping[str, Any]) -> It
             old = {group: current.weights.get(group, 1) for group in new}
         elif name == "order_by":
             new = tuple(filter(None, [new] if isinstance(new, str) else new))
-        if _comparable(old) != _comparable(new):
+        if _comparable(name, old) != _comparable(name, new):
             yield f"{name}={new} (now {old or 'unset'})"
     if declared.get("rate_limit") and current.max_claims_per_s and "max_claims_per_s" not in declared:
         yield f"max_claims_per_s=0 (now {current.max_claims_per_s})"
 
 
-def _comparable(value: Any) -> Any:
+def _comparable(name: str, value: Any) -> Any:
     if isinstance(value, RetryBackoff):
         return _backoff(value._to_message()) if value.initial else None
-    if isinstance(value, RateLimit) and not value.amount:
+    if isinstance(value, RateLimit) and value.amount < 0:
         return None
-    return (scalars.seconds(value) if isinstance(value, timedelta) else value) or None
+    value = scalars.seconds(value) if isinstance(value, timedelta) else value
+    # The server reports a removed limit as unset.
+    return None if value == -1 and name not in ("payload_retention", "acceptable_wait") else value or None
 
 
 def _backoff(backoff: Any) -> str:

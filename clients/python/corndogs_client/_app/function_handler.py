@@ -7,6 +7,7 @@ from itertools import compress
 from typing import Any
 
 from .._proto import corndogs_pb2 as pb
+from .._protocol import scalars
 from .._runtime.job_context import current_batch, current_job, set_current_batch
 from .._worker.dead_hook import DeadHook
 from .._worker.outcomes import Declined
@@ -48,7 +49,9 @@ class FunctionHandler(Dispatcher):
                 function.is_coroutine,
                 function.time_limit or (self._time_limit if function._inherits_time_limit else None),
                 None if declared.retry_backoff is DEFAULT_BACKOFF else declared.retry_backoff,
-                0 if isinstance(declared.max_attempts, DefaultAttempts) else declared.max_attempts,
+                0
+                if isinstance(declared.max_attempts, DefaultAttempts)
+                else scalars.max_attempts(declared.max_attempts),
                 self._batch_policy(function) if isinstance(function, BatchFunction) else None,
                 on_dead=self._on_dead,
                 handles_cancel=function.handles_cancel,

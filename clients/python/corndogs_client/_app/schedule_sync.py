@@ -43,15 +43,14 @@ def put(app: App, *, is_tried: bool = False, takes_over: bool = False) -> Iterat
         _check_by_saving(app)
     yield from _put_queues(app, is_tried)
     for every in app.schedules.values():
-        known = there.pop(every.name, None)
-        paused = known is not None and known.paused
+        there.pop(every.name, None)
         zone = every.time_zone or "UTC"
         if is_tried:
             yield _preview(app, every, checked[every.name] if checked else _request(app, every))
             continue
-        done = _put(app, every, every.name, paused)
-        following = "paused" if paused else f"next {done.next_tick:%Y-%m-%d %H:%M} UTC" if done.next_tick else "never"
-        yield f"{every.name}: {every.cron} {zone}, {following}"
+        done = _put(app, every, every.name)
+        following = f"next {done.next_tick:%Y-%m-%d %H:%M} UTC" if done.next_tick else "never"
+        yield f"{every.name}: {every.cron} {zone}, {'paused' if done.paused else following}"
     for name in there:
         if name in others:
             yield f"skipped {name}, which appears to belong to another app; if it belongs to this app, run: {command}"
@@ -132,7 +131,7 @@ def _template(app: App, every: Every) -> Submit:
     return replace(every.task, metadata={**every.task.metadata, PROGRAM: program})
 
 
-def _put(app: App, every: Every, name: str, paused: bool) -> Schedule:
+def _put(app: App, every: Every, name: str, paused: bool | None = None) -> Schedule:
     task = _template(app, every)
     return app.client.schedules.put(
         name, every.cron, task, time_zone=every.time_zone, missed=every.missed, paused=paused

@@ -98,16 +98,16 @@ def check_known(request: queues_pb2.SetQueueRequest, settings: queues_pb2.QueueS
     """
     dropped = {
         "acceptable_wait": request.acceptable_wait and not settings.acceptable_wait,
-        "dead_retention": request.dead_retention and not settings.dead_retention,
+        "dead_retention": request.dead_retention > 0 and not settings.dead_retention,
         "due_order": request.due_order and not settings.due_order,
         "fair": request.fair and not settings.fair,
-        "max_bytes": request.max_bytes and not settings.max_bytes,
-        "max_waiting_per_group": request.max_waiting_per_group and not settings.max_waiting_per_group,
+        "max_bytes": request.max_bytes > 0 and not settings.max_bytes,
+        "max_waiting_per_group": request.max_waiting_per_group > 0 and not settings.max_waiting_per_group,
         "order_by": any(request.order_by) and not settings.order_by,
         "pause_for": request.pause_for and not settings.paused_until,
         "payload_retention": request.payload_retention > 0 and not settings.payload_retention,
         "rate_limit": request.HasField("rate_limit")
-        and (not settings.rate_limit.amount if request.rate_limit.amount else settings.max_claims_per_s),
+        and (not settings.rate_limit.amount if request.rate_limit.amount > 0 else settings.max_claims_per_s),
         "time_limit": request.time_limit and not settings.time_limit,
     }
     if names := ", ".join(name for name, is_dropped in dropped.items() if is_dropped):

@@ -39,6 +39,13 @@ def seconds(span: timedelta) -> int:
     return -1 if span < timedelta(0) else math.ceil(span / timedelta(seconds=1))
 
 
+def max_attempts(attempts: int) -> int:
+    """Converts a maximum of attempts, where -1 is unlimited. The protocol's 0 is unlimited too, so 0 is rejected."""
+    if not isinstance(attempts, int) or attempts == 0 or attempts < -1:
+        raise ValueError(f"max_attempts: must be at least 1, which never retries, or -1 for no limit, got {attempts!r}")
+    return max(attempts, 0)
+
+
 def timeout(span: timedelta | None) -> int:
     """Converts the timeout of a submit, a claim or an extension; 0 selects the server's default."""
     return 0 if span is None else (seconds(span) or -1)

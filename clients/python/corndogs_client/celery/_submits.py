@@ -14,7 +14,7 @@ from kombu.exceptions import OperationalError
 from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._proto import queues_pb2
-from .._protocol import cost_units
+from .._protocol import cost_units, scalars
 from .._runtime.event_loops import run_blocking
 from . import _effects, _envelopes, _patience, _replies
 from ._endpoint import Endpoint
@@ -108,7 +108,7 @@ def _apply_options(request: pb.SubmitTaskRequest, options: object, is_retry: boo
     request.metadata.update({name: str(value) for name, value in options.get("labels", {}).items()})
     request.costs.update(cost_units.rounded_up("costs", options.get("costs", {})))
     if "max_attempts" in options:
-        request.max_attempts, request.queue_max_attempts = options["max_attempts"], False
+        request.max_attempts, request.queue_max_attempts = scalars.max_attempts(options["max_attempts"]), False
     # A retry that needs a new task would be dropped as a duplicate of the running one.
     if options.get("unique_key") is not None and not is_retry:
         request.unique_key = str(options["unique_key"])

@@ -14,14 +14,14 @@ use crate::submit::DEFAULT_MAX_ATTEMPTS;
 use crate::{Error, RetryBackoff, Submit, json};
 
 impl Job {
-    /// Returns a job whose steps have their own retry policy; 0 attempts means unlimited. Such a step returns
+    /// Returns a job whose steps have their own retry policy; [`u32::MAX`] attempts means unlimited. Such a step returns
     /// [`Error::Suspended`] during its backoff, and [`Error::StepFailed`] after its last failure. Its function can
     /// override the policy by returning a [`crate::Failure`].
     #[must_use]
     pub fn retrying(&self, max_attempts: u32, backoff: impl Into<Option<RetryBackoff>>) -> Self {
         let mut job = self.clone();
         job.options.retry = Some(StepRetry {
-            max_attempts: max_attempts.into(),
+            max_attempts: crate::convert::to_max_attempts(max_attempts),
             backoff: backoff.into().map(Into::into),
         });
         job

@@ -270,7 +270,7 @@ async fn a_row_of_an_outbox_is_the_same_request_as_a_submit() {
         .delay(Duration::from_secs(60))
         .metadata("tenant", "Zoë")
         .unique_key("only")
-        .max_attempts(0)
+        .max_attempts(u32::MAX)
         .keep_result()
         .run("r")
         .cost("tokens", 7);

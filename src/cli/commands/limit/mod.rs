@@ -9,6 +9,7 @@ use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_name, shell_quote};
 use corndogs_console::notice::print_note;
 use corndogs_console::timestamp::format_timestamp;
+use corndogs_server::api::queues::list_unlimited;
 
 pub use self::display::{format_limit_key, queue_limits};
 use self::display::{format_limits, format_queue_limits, format_settings};
@@ -16,7 +17,7 @@ use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
 use crate::cli::flags::amounts::{collect_units, parse_pause_duration};
-use crate::cli::flags::amounts::{parse_override, parse_period, parse_units};
+use crate::cli::flags::amounts::{parse_amount, parse_override, parse_period};
 use crate::cli::flags::request_fields::parse_list_item;
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::name_hints;
@@ -57,7 +58,7 @@ verbs! {
 /// `corndogs queue set` with --rate-limit or --concurrency.
 ///
 /// Each claim reserves the task's cost. That capacity is released when the attempt ends or, with --per, after that
-/// period. Tasks without the metadata keys given in --by are not counted.
+/// period. Tasks without the metadata keys given in --by share one amount, unless the limit applies to all queues.
 #[derive(Debug, Args)]
 pub struct SetLimit {
     #[command(flatten)]
@@ -83,20 +84,20 @@ pub struct LimitFlags {
     /// counts as 1].
     #[arg(long, default_value_t, hide_default_value = true)]
     unit: String,
-    /// Capacity of the limit. 0 means unlimited, so that the limit can only be used for pausing [default: the current
-    /// amount, or 0].
-    #[arg(long, value_name = "UNITS", value_parser = parse_units, allow_negative_numbers = true)]
+    /// Capacity of the limit, or off, so that only overrides, tiers and pauses apply [default: the current amount, or
+    /// off].
+    #[arg(long, value_name = "UNITS", value_parser = parse_amount, allow_negative_numbers = true)]
     amount: Option<i64>,
     /// Period of a rate limit or quota, after which used capacity is released: seconds, or a duration such as 1m or 1d
     /// [default: capacity is released when the attempt ends].
     #[arg(long, value_name = "DURATION", value_parser = parse_period, default_value = "0", hide_default_value = true)]
     per: i64,
-    /// Override the amount for one key, such as acme=500, or acme/ann=500 with two --by keys. 0 means unlimited, and
+    /// Override the amount for one key, such as acme=500, or acme/ann=500 with two --by keys. `off` exempts the key, and
     /// `default` removes the override. May be repeated.
     #[arg(long = "for", value_name = "KEY=UNITS", value_parser = parse_override)]
     exceptions: Vec<(String, i64)>,
     /// Amount for all keys that match a pattern, such as '*/paid=300' with --by customer --by plan. --for takes
-    /// precedence. 0 means unlimited, and `default` removes the tier. May be repeated.
+    /// precedence. `off` exempts the keys, and `default` removes the tier. May be repeated.
     #[arg(long = "tier", value_name = "PATTERN=UNITS", value_parser = parse_override)]
     tiers: Vec<(String, i64)>,
     /// Spread claims evenly over the period, instead of allowing the whole amount in one burst. --smooth=false turns
@@ -111,7 +112,7 @@ pub struct LimitFlags {
 
 impl LimitFlags {
     pub fn into_limit(self) -> Result<Limit, CommandError> {
-        Ok(Limit {
+        Ok(list_unlimited(Limit {
             name: self.name,
             queues: self.queues,
             by: self.by,
@@ -122,7 +123,8 @@ impl LimitFlags {
             smooth: self.smooth,
             count_from_end: self.count_from_end,
             tiers: collect_units("--tier", self.tiers)?,
-        })
+            ..Limit::default()
+        }))
     }
 }
 

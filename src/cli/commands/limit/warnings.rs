@@ -29,17 +29,10 @@ pub fn warn_about_run_without_period(requested: &Limit, saved: &GetLimitsRespons
 }
 
 pub fn warn_about_overrides(requested: &Limit) {
-    let overrides = || requested.amounts.iter();
-    if let Some((key, _)) = overrides().find(|(key, amount)| key.contains('*') && **amount >= 0) {
+    let mut overrides = requested.amounts.iter();
+    if let Some((key, _)) = overrides.find(|(key, amount)| key.contains('*') && **amount >= 0) {
         print_note(&format!(
             "--for matches {} literally; for a pattern, use --tier",
-            escape_name(key)
-        ));
-    }
-    if let Some((key, _)) = overrides().find(|(_, amount)| **amount == 0) {
-        let (name, quoted) = (shell_quote(&requested.name), shell_quote(key));
-        print_note(&format!(
-            "{} is now unlimited; to block it, use `corndogs limit pause {name} --key {quoted} --indefinitely`",
             escape_name(key)
         ));
     }

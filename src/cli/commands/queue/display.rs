@@ -107,7 +107,7 @@ fn format_value(unit: Unit, value: i64) -> String {
         Unit::Switch => (value != 0).to_string(),
         Unit::Count => value.to_string(),
         Unit::Bytes => format_bytes(value.unsigned_abs()),
-        Unit::Seconds | Unit::SecondsOrOff => format_payload_retention(value),
+        Unit::Seconds | Unit::SecondsOrOff | Unit::Lifetime => format_payload_retention(value),
     }
 }
 

@@ -2,10 +2,10 @@
 
 use clap::Args;
 use corndogs_console::CommandError;
+use corndogs_protocol::queue_settings::OFF;
 
-use super::rate_limit;
-use super::retention::Retention;
-use crate::cli::flags::amounts::collect_units;
+use super::rate_limit::{self, PAUSE_REMEDY};
+use crate::cli::flags::amounts::{collect_units, parse_attempts, parse_limit};
 use crate::cli::flags::backoff::RetryBackoffFlags;
 use crate::cli::flags::request_fields::{parse_list_item, parse_retries};
 use crate::config::value::{parse_seconds, parse_size};
@@ -27,13 +27,13 @@ pub struct SettingFlags {
     #[arg(long, value_name = "N/PERIOD", value_parser = rate_limit::parse, conflicts_with = "max_claims_per_s")]
     pub rate_limit: Option<RateLimit>,
     /// The concurrency limit: the maximum number of tasks that are processed concurrently.
-    #[arg(long, value_name = "TASKS")]
+    #[arg(long, value_name = "TASKS", value_parser = parse_count)]
     max_in_flight: Option<i64>,
     /// The metadata key that divides tasks into groups, such as tenant; empty removes the grouping.
     #[arg(long, value_name = "KEY")]
     group_by: Option<String>,
     /// The concurrency limit of each group.
-    #[arg(long, value_name = "TASKS")]
+    #[arg(long, value_name = "TASKS", value_parser = parse_count)]
     max_in_flight_per_group: Option<i64>,
     /// Enable fair scheduling between groups, so that one tenant's backlog does not delay the others; =false disables it.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
@@ -53,16 +53,16 @@ pub struct SettingFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     due_order: Option<bool>,
     /// The average number of claims per second. Prefer --rate-limit; use this only to allow bursts, or in addition to a rate limit with a longer period.
-    #[arg(long, value_name = "CLAIMS")]
+    #[arg(long, value_name = "CLAIMS", value_parser = parse_count)]
     max_claims_per_s: Option<i64>,
     /// The maximum number of waiting and delayed tasks; further submits are rejected (backpressure). Dead tasks do not count.
-    #[arg(long, value_name = "TASKS")]
+    #[arg(long, value_name = "TASKS", value_parser = parse_count)]
     max_waiting: Option<i64>,
     /// Like --max-waiting, for each group, so that one tenant's import does not get the submits of others rejected.
-    #[arg(long, value_name = "TASKS")]
+    #[arg(long, value_name = "TASKS", value_parser = parse_count)]
     max_waiting_per_group: Option<i64>,
     /// The maximum size of the queue's unfinished and dead tasks with their steps and messages, such as 500MiB; further
-    /// submits and messages are rejected. 0 or off removes the limit.
+    /// submits and messages are rejected.
     #[arg(long, value_name = "BYTES", value_parser = parse_max_bytes)]
     max_bytes: Option<i64>,
     /// Fail attempts that run for longer than this, whatever their heartbeats, including those that are running already: a
@@ -76,23 +76,23 @@ pub struct SettingFlags {
     /// The lease duration (visibility timeout) if neither the claim nor the task specifies one: seconds, or a duration.
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     default_claim_timeout: Option<i64>,
-    /// How long completed and canceled tasks are kept: seconds, a duration such as 7d, or default for the server's --archive-retention.
-    #[arg(long, value_name = "DURATION", value_parser = |text: &str| Retention::parse(text, parse_retention))]
-    retention: Option<Retention>,
+    /// How long completed and canceled tasks are kept: a duration such as 7d, or default for the server's --archive-retention.
+    #[arg(long, value_name = "DURATION", value_parser = parse_retention)]
+    retention: Option<i64>,
     /// How long finished tasks keep their payloads and step values, for `task get` and `task rerun`: a duration such as 7d,
     /// off, or default for the server's --payload-retention.
-    #[arg(long, value_name = "DURATION", value_parser = |text: &str| Retention::parse(text, parse_payload_retention))]
-    payload_retention: Option<Retention>,
+    #[arg(long, value_name = "DURATION", value_parser = parse_payload_retention)]
+    payload_retention: Option<i64>,
     /// How long dead tasks are kept before they are purged, including those that are dead already: a duration such as 30d.
-    /// With 0 or forever, they stay until they are requeued or purged.
-    #[arg(long, value_name = "DURATION", value_parser = |text: &str| Retention::parse(text, parse_dead_retention))]
-    dead_retention: Option<Retention>,
+    /// With forever or off, they stay until they are requeued or purged.
+    #[arg(long, value_name = "DURATION", value_parser = parse_dead_retention)]
+    dead_retention: Option<i64>,
     /// How long tasks may wait before a notification is sent, whatever the reason: a duration such as 5m, off, or default for
     /// the server's --acceptable-wait, which exempts intended waits.
-    #[arg(long, value_name = "DURATION", value_parser = parse_payload_retention)]
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| parse_duration_or_off(text, parse_seconds))]
     acceptable_wait: Option<i64>,
     /// The number of failed or timed-out attempts after which a task moves to the dead-letter queue, unless the task specifies its own.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = parse_attempts)]
     max_attempts: Option<i64>,
     /// The number of retries after the first attempt; the same as --max-attempts N+1.
     #[arg(long = "max-retries", value_name = "N", value_parser = parse_retries, conflicts_with = "max_attempts")]
@@ -102,11 +102,6 @@ pub struct SettingFlags {
 }
 
 impl SettingFlags {
-    /// The retentions of the archive, the payloads and dead tasks.
-    pub fn retentions(&self) -> [Option<Retention>; 3] {
-        [self.retention, self.payload_retention, self.dead_retention]
-    }
-
     /// The request that changes the given settings. The caller adds `rate_limit`, if the server accepts that.
     pub fn into_request(
         self,
@@ -135,10 +130,10 @@ impl SettingFlags {
             max_waiting_per_group: self.max_waiting_per_group,
             default_timeout: self.default_timeout,
             default_claim_timeout: self.default_claim_timeout,
-            retention: self.retention.map(|given| given.seconds),
-            payload_retention: self.payload_retention.map(|given| given.seconds),
+            retention: self.retention,
+            payload_retention: self.payload_retention,
             max_bytes: self.max_bytes,
-            dead_retention: self.dead_retention.map(|given| given.seconds),
+            dead_retention: self.dead_retention,
             default_max_attempts: self.max_attempts.or(self.attempts_from_retries),
             default_retry_backoff,
             fair: self.fair,
@@ -160,34 +155,68 @@ fn parse_time_limit(text: &str) -> Result<i64, String> {
     }
 }
 
+fn parse_count(text: &str) -> Result<i64, String> {
+    parse_limit(text, PAUSE_REMEDY, |_| {
+        Err("must be a whole number, or off".to_owned())
+    })
+}
+
 fn parse_max_bytes(text: &str) -> Result<i64, String> {
-    match text {
-        "0" | "off" => Ok(0),
-        _ => i64::try_from(parse_size(text)?).map_err(|_| "is too large".to_owned()),
+    parse_limit(text, PAUSE_REMEDY, |text| {
+        i64::try_from(parse_size(text)?).map_err(|_| "is too large".to_owned())
+    })
+}
+
+/// Parses a duration that has a unit. Elsewhere a number means seconds, but a retention's author probably means days.
+fn parse_with_unit(text: &str) -> Result<i64, String> {
+    let text = text.trim();
+    match (text.parse::<i64>(), text.strip_suffix('s').map(str::parse)) {
+        (Ok(number @ 1..), _) => Err(format!("requires a unit, as in {number}d or {number}s")),
+        // The API accepts more seconds than a duration can have.
+        (_, Some(Ok(seconds))) => Ok(seconds),
+        _ => parse_seconds(text)
+            .map_err(|_| "must be whole seconds with a unit, such as 7d".to_owned()),
+    }
+}
+
+/// `keyword` names the setting's default, which the protocol's 0 stands for.
+fn parse_positive_retention(text: &str, keyword: &str) -> Result<i64, String> {
+    match parse_with_unit(text) {
+        Ok(seconds @ 1..) => Ok(seconds),
+        Ok(_) => Err(format!("must be at least 1s, or {keyword}")),
+        Err(why) => Err(format!("{why}; {keyword} is also accepted")),
     }
 }
 
 fn parse_retention(text: &str) -> Result<i64, String> {
     match text {
         "default" => Ok(0),
-        _ => parse_seconds(text),
+        _ => parse_positive_retention(text, "default"),
     }
 }
 
 fn parse_dead_retention(text: &str) -> Result<i64, String> {
     match text {
-        "forever" => Ok(0),
-        _ => parse_seconds(text),
+        "forever" | "off" => Ok(OFF),
+        _ => parse_positive_retention(text, "forever"),
     }
 }
 
-/// A duration of 0 keeps nothing, although the protocol's 0 stands for the server's default.
 fn parse_payload_retention(text: &str) -> Result<i64, String> {
-    match (text, parse_seconds(text)) {
+    parse_duration_or_off(text, parse_with_unit)
+}
+
+/// A duration of 0 is off, although the protocol's 0 stands for the server's default.
+fn parse_duration_or_off(
+    text: &str,
+    parse: fn(&str) -> Result<i64, String>,
+) -> Result<i64, String> {
+    match (text, parse(text)) {
         ("default", _) => Ok(0),
-        ("off", _) | (_, Ok(0)) => Ok(-1),
+        ("off", _) | (_, Ok(0)) => Ok(OFF),
         (_, Ok(seconds @ 1..)) => Ok(seconds),
-        _ => Err("must be a duration such as 7d, off or default".to_owned()),
+        (_, Ok(_)) => Err("must be a duration such as 7d, off or default".to_owned()),
+        (_, Err(why)) => Err(format!("{why}; off and default are also accepted")),
     }
 }
 

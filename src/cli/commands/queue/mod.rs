@@ -1,5 +1,6 @@
 //! `corndogs queue`: the settings and contents of queues.
 
+pub mod affected_tasks;
 mod counts;
 mod display;
 mod flags;
@@ -10,7 +11,7 @@ mod pause;
 mod pause_target;
 mod purge;
 mod rate_limit;
-mod retention;
+pub mod retention;
 mod settings;
 
 pub use self::display::setting_key;

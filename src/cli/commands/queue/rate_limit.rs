@@ -5,24 +5,27 @@ use corndogs_console::escape::escape_name;
 
 use crate::cli::commands::limit::fetch_limits;
 use crate::cli::connection::client::ClientFlags;
-use crate::cli::flags::amounts::{parse_units, period_for_word};
+use crate::cli::flags::amounts::{parse_limit, parse_units, period_for_word};
 use crate::config::value::parse_seconds;
 use crate::proto::v1alpha1::{Limit, RateLimit};
 
-/// Parses a rate such as `10/s`, `100/minute` or `5/10m`.
+pub const PAUSE_REMEDY: &str = "to stop work, use `corndogs queue pause`";
+
+/// Parses a rate such as `10/s`, `100/minute` or `5/10m`. `off` is the empty message.
 pub fn parse(text: &str) -> Result<RateLimit, String> {
     const EXPECTED: &str = "must be N/PERIOD, such as 10/s or 100/min, or off for no limit";
     let (amount, period) = match text.trim() {
-        "0" | "off" | "none" => ("0", "s"),
+        amount @ ("0" | "off") => (amount, "s"),
+        "none" => ("off", "s"),
         rate => rate.split_once('/').ok_or(EXPECTED)?,
     };
     let period = period.trim();
     // `period_for_word` would take `ms` for the plural of `m`.
     let word = period_for_word(period).filter(|_| !period.eq_ignore_ascii_case("ms"));
     match parse_seconds(word.unwrap_or(period)) {
-        Ok(per @ 1..) => Ok(RateLimit {
-            amount: parse_units(amount)?,
-            per,
+        Ok(per @ 1..) => Ok(match parse_limit(amount, PAUSE_REMEDY, parse_units)? {
+            amount @ 1.. => RateLimit { amount, per },
+            _ => RateLimit::default(),
         }),
         _ => Err(EXPECTED.to_owned()),
     }
@@ -87,12 +90,13 @@ mod tests {
             ("100/m", 100, 60),
             ("5/10m", 5, 600),
             ("5000/h", 5000, 3600),
-            ("0", 0, 1),
+            ("off", 0, 0),
         ] {
             assert_eq!(parse(text), Ok(RateLimit { amount, per }), "{text}");
         }
         for invalid in [
-            "", "10", "/s", "10/", "-1/s", "1.5/s", "10/0s", "10/ms", "10/500ms", "10/soon",
+            "", "0", "0/s", "10", "/s", "10/", "-1/s", "1.5/s", "10/0s", "10/ms", "10/500ms",
+            "10/soon",
         ] {
             assert!(parse(invalid).is_err(), "{invalid}");
         }

@@ -1,71 +1,136 @@
-//! Retention periods. A number without a unit means seconds, although its author may have meant days.
+//! Finds out what a queue's new retentions would delete.
 
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_name;
 
-use crate::cli::connection::client::{ClientFlags, TaskService};
-use crate::cli::flags::confirmation::confirm;
+use super::affected_tasks::{ago, count, get_queue, list_tasks};
+use crate::cli::connection::client::ClientFlags;
+use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
 use crate::cli::flags::filter::DEAD;
 use crate::clock;
-use crate::proto::v1alpha1::{ListTasksRequest, TaskFilter};
+use crate::proto::v1alpha1::{
+    DefaultRetention, GetQueueResponse, QueueSettings, SetQueueRequest, TaskFilter,
+};
 
-/// The value of a retention flag.
-#[derive(Debug, Clone, Copy)]
-pub struct Retention {
-    pub seconds: i64,
-    has_unit: bool,
-}
-
-impl Retention {
-    pub fn parse(text: &str, parse: impl Fn(&str) -> Result<i64, String>) -> Result<Self, String> {
-        Ok(Self {
-            seconds: parse(text)?,
-            has_unit: text.trim().parse::<i64>().is_err(),
-        })
-    }
-}
-
-/// Asks before a retention without a unit deletes anything. `given` are those of the archive, the payloads and dead tasks.
-pub async fn confirm_bare_numbers(
+/// Fails if the request would delete something now, unless a person at a terminal agrees.
+pub(super) async fn confirm_deletions(
     client: &ClientFlags,
-    queue: &str,
-    given: [Option<Retention>; 3],
+    request: &SetQueueRequest,
+    confirmation: &ConfirmationFlag,
 ) -> Result<(), CommandError> {
-    let flags = [
-        ("--retention", "finished tasks"),
-        ("--payload-retention", "the payloads of finished tasks"),
-        ("--dead-retention", "dead tasks"),
-    ];
-    for ((flag, what), given) in flags.into_iter().zip(given) {
-        let Some(Retention {
-            seconds: seconds @ 1..,
-            has_unit: false,
-        }) = given
-        else {
-            continue;
-        };
-        let is_dead = flag == "--dead-retention";
-        let filter = TaskFilter {
-            queue: queue.to_owned(),
-            current_state: if is_dead { DEAD } else { "" }.to_owned(),
-            is_archived: Some(!is_dead),
-            updated_before: clock::wall_ns()
-                .saturating_sub(seconds.saturating_mul(1_000_000_000))
-                .max(1),
-            ..TaskFilter::default()
-        };
-        let request = ListTasksRequest {
-            filter: Some(filter),
-            page_size: 1,
-            ..ListTasksRequest::default()
-        };
-        let found = client.read(request, TaskService::list_tasks).await;
-        if !found.is_ok_and(|found| found.tasks.is_empty() && found.next_page_token.is_empty()) {
-            confirm(&format!(
-                "{flag} {seconds} means {seconds} seconds, and deletes {what} in {} now; {seconds}d would be days. Continue?",
-                escape_name(queue)
-            ))?;
-        }
+    if [
+        request.retention,
+        request.payload_retention,
+        request.dead_retention,
+    ] == [None; 3]
+    {
+        return Ok(());
     }
-    Ok(())
+    let old = get_queue(client, &request.queue, 0).await?;
+    let own = old.settings.clone().unwrap_or_default();
+    let new = QueueSettings {
+        retention: request.retention.unwrap_or(own.retention),
+        payload_retention: request.payload_retention.unwrap_or(own.payload_retention),
+        dead_retention: request.dead_retention.unwrap_or(own.dead_retention).max(0),
+        ..own
+    };
+    let effects = deletions(client, &old, &new).await?.join(", and ");
+    if effects.is_empty() {
+        return Ok(());
+    }
+    let effects = format!("{effects} in the queue {}", escape_name(&request.queue));
+    match confirmation.should_ask() {
+        true => confirm(&format!("This {effects}. Continue?")),
+        false => Err(CommandError::Usage(format!(
+            "this {effects}; nothing was done\nhint: confirm with --yes"
+        ))),
+    }
+}
+
+/// Describes what a change from `old` to `new` would delete now.
+pub async fn deletions(
+    client: &ClientFlags,
+    old: &GetQueueResponse,
+    new: &QueueSettings,
+) -> Result<Vec<String>, CommandError> {
+    let own = old.settings.clone().unwrap_or_default();
+    let default = fetch_default(client, old, new).await;
+    let resolve = |new: i64, default: i64| if new == 0 { default } else { new.max(0) };
+    let forever_if_zero = |seconds| if seconds == 0 { i64::MAX } else { seconds };
+    let archive = [old.retention, resolve(new.retention, default.retention)].map(forever_if_zero);
+    let payloads = [
+        old.payload_retention,
+        resolve(new.payload_retention, default.payload_retention),
+    ];
+    let dead = [own.dead_retention, new.dead_retention].map(forever_if_zero);
+    let mut effects = Vec::new();
+    for (what, is_dead, periods) in [
+        ("", false, archive),
+        ("the kept payloads of ", false, payloads),
+        ("", true, dead),
+    ] {
+        let tasks = count_between(client, old, is_dead, periods).await?;
+        effects.extend(tasks.map(|tasks| format!("would delete {what}{tasks}")));
+    }
+    // Only an explicit retention exempts a queue from the size limit.
+    if default.is_archive_full && own.retention > 0 && new.retention == 0 {
+        let tasks = count_between(client, old, false, [i64::MAX, 0]).await?;
+        effects.extend(tasks.map(|tasks| {
+            format!("would delete the oldest of {tasks}, because the archive is full")
+        }));
+    }
+    Ok(effects)
+}
+
+/// Servers before 0.7.0 show their defaults only in a queue without settings. Unknown ones are assumed to be the shortest.
+async fn fetch_default(
+    client: &ClientFlags,
+    old: &GetQueueResponse,
+    new: &QueueSettings,
+) -> DefaultRetention {
+    if let Some(default) = old.default_retention {
+        return default;
+    }
+    let plain = get_queue(client, &clock::random_uuid().to_string(), 0).await;
+    let plain = plain.map_or((1, 0), |plain| (plain.retention, plain.payload_retention));
+    let own = old.settings.as_ref().unwrap_or(new);
+    DefaultRetention {
+        retention: if own.retention == 0 {
+            old.retention
+        } else {
+            plain.0
+        },
+        payload_retention: if own.payload_retention == 0 {
+            old.payload_retention
+        } else {
+            plain.1
+        },
+        is_archive_full: false,
+    }
+}
+
+/// Counts the dead or finished tasks that a retention of `before` seconds keeps, and one of `after` does not.
+async fn count_between(
+    client: &ClientFlags,
+    queue: &GetQueueResponse,
+    is_dead: bool,
+    [before, after]: [i64; 2],
+) -> Result<Option<String>, CommandError> {
+    if after >= before {
+        return Ok(None);
+    }
+    let filter = TaskFilter {
+        queue: queue.settings.clone().unwrap_or_default().queue,
+        current_state: if is_dead { DEAD } else { "" }.to_owned(),
+        is_archived: Some(!is_dead),
+        updated_from: ago(queue, before),
+        updated_before: ago(queue, after),
+        ..TaskFilter::default()
+    };
+    let (tasks, has_more) = list_tasks(client, filter).await?;
+    Ok(count(
+        tasks.len(),
+        has_more,
+        if is_dead { "dead" } else { "finished" },
+    ))
 }

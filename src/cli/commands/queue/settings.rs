@@ -3,7 +3,7 @@
 use clap::Args;
 use corndogs_console::CommandError;
 use corndogs_console::notice::print_note;
-use corndogs_protocol::queue_settings::SCALARS;
+use corndogs_protocol::queue_settings::{OFF, SCALARS};
 use serde::Serialize;
 
 use super::display::{format_settings, setting_key};
@@ -25,8 +25,10 @@ use crate::version;
 
 /// Set a queue's rate limit, concurrency limit, retries and more
 ///
-/// Only the given settings change, and 0 removes a limit. Limits apply across all workers. For limits per customer, across several queues or in
+/// Only the given settings change, and `off` removes a limit. Limits apply across all workers. For limits per customer, across several queues or in
 /// other units, use `corndogs limit`.
+///
+/// A retention that would delete something now requires confirmation, or --yes.
 #[derive(Debug, Args)]
 pub struct SetQueue {
     /// The queue's name.
@@ -42,14 +44,6 @@ pub struct SetQueue {
 impl SetQueue {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         name_hints::warn_if_invisible([&self.queue]);
-        if self.confirmation.should_ask() {
-            retention::confirm_bare_numbers(
-                &self.client.client,
-                &self.queue,
-                self.settings.retentions(),
-            )
-            .await?;
-        }
         // The server replaces a backoff as a whole, so this reads the parts that are not given.
         let old = match self.settings.retry_backoff.is_given() {
             true => get_queue(&self.client, &self.queue).await?.settings,
@@ -59,6 +53,9 @@ impl SetQueue {
         let request = self
             .settings
             .into_request(self.queue, old.and_then(|old| old.default_retry_backoff))?;
+        if !self.confirmation.yes {
+            retention::confirm_deletions(&self.client.client, &request, &self.confirmation).await?;
+        }
         match rate {
             Some(rate) => update_with_rate_limit(request, rate, &self.client).await,
             None => update_settings(request, &[], &self.client).await,
@@ -88,7 +85,9 @@ pub async fn reset_settings(
         .iter()
         .filter(|setting| setting.response.get(&old) != 0)
     {
-        setting.request.set(&mut request, Some(0));
+        setting
+            .request
+            .set(&mut request, Some(setting.to_requested(0)));
     }
     client.mutate(request, TaskService::set_queue).await?;
     for part in PauseTarget::paused_parts(&old) {
@@ -128,12 +127,15 @@ async fn update_with_rate_limit(
 ) -> Result<CommandOutput, CommandError> {
     let queue = request.queue.clone();
     if !get_queue(client, &queue).await?.accepts_rate_limit {
+        request.max_claims_per_s = request
+            .max_claims_per_s
+            .filter(|claims| *claims > 0)
+            .or(Some(OFF));
         let set_queue = async |limits: &[Limit]| update_settings(request, limits, client).await;
         return legacy_rate_limit::apply(client, &queue, rate, set_queue).await;
     }
-    let rate = Some(rate).filter(|rate| rate.amount > 0);
-    request.rate_limit = Some(rate.unwrap_or_default());
-    let limit = rate.map(|rate| rate_limit::named_limit(&queue, rate));
+    request.rate_limit = Some(rate);
+    let limit = (rate.amount > 0).then(|| rate_limit::named_limit(&queue, rate));
     update_settings(request, limit.as_slice(), client).await
 }
 
@@ -179,7 +181,10 @@ pub fn check_saved(
         .iter()
         .filter(|setting| setting.gate.since > version::FIRST)
     {
-        let given = setting.request.get(request);
+        let given = setting
+            .request
+            .get(request)
+            .map(|value| setting.to_stored(value));
         if given.is_some() && given != saved.map(|saved| setting.response.get(saved)) {
             let flag = setting_key(setting).replace('_', "-");
             return Err(CommandError::Failed(format!(

@@ -91,10 +91,10 @@ impl ScheduleFlags {
             name: self.name,
             cron: self.cron.or(self.every).unwrap_or_default(),
             time_zone: self.time_zone,
-            paused: self.paused,
+            paused: self.paused.then_some(true),
             missed: missed.into(),
             task: Some(task),
-            keep_pause: false,
+            keep_pause: true,
             declared_by: COMMAND.to_owned(),
         })
     }
@@ -144,7 +144,7 @@ impl CreateSchedule {
 
 /// Create a schedule, or replace it completely
 ///
-/// Options that are not given return to their defaults, which suits deployment scripts. To change only some options, use `schedule update`.
+/// Options that are not given return to their defaults, but a paused schedule stays paused, which suits deployment scripts. To change only some options, use `schedule update`.
 #[derive(Debug, Args)]
 pub struct SetSchedule {
     #[command(flatten)]
@@ -279,7 +279,7 @@ async fn set_paused(
     paused: bool,
 ) -> Result<CommandOutput, CommandError> {
     modify(client, name, |old| {
-        old.paused = paused;
+        old.paused = Some(paused);
         Ok(())
     })
     .await
@@ -300,7 +300,7 @@ async fn modify(
         name: schedule.name,
         cron: schedule.cron,
         time_zone: schedule.time_zone,
-        paused: schedule.paused,
+        paused: Some(schedule.paused),
         missed: schedule.missed,
         task: schedule.task,
         keep_pause: false,

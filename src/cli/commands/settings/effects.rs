@@ -9,9 +9,9 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use super::objects::{CONCURRENT_CALLS, Kind, Settings};
 use super::plan::{Change, KeyChange, Plan};
-use super::retention;
-use super::tasks::{PAGE_SIZE, ago, count, get_queue, list_tasks};
 use crate::cli::commands::limit::fetch_limits;
+use crate::cli::commands::queue::affected_tasks::{PAGE_SIZE, ago, count, get_queue, list_tasks};
+use crate::cli::commands::queue::retention;
 use crate::cli::connection::client::ClientFlags;
 use crate::cli::connection::unknown_queue::{fetch_used_queues, has_had_tasks};
 use crate::cli::output::name_hints::did_you_mean;

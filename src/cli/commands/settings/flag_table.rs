@@ -175,6 +175,12 @@ fn add_words(
                 format!("must be a table, as in {flag} = {{ name = 2 }}"),
             ));
         }
+        (Shape::List, DeValue::Array(items)) if items.is_empty() && flag == "queue" => {
+            return Err((
+                at,
+                "must not be empty; omit the key to cover all queues".to_owned(),
+            ));
+        }
         (Shape::List, DeValue::Array(items)) => {
             for item in items {
                 add(Some(to_text(item)?), item.span().start);

@@ -45,7 +45,9 @@ impl Keys {
                 (Unit::Count, count) => keys.add(&key, count),
                 (Unit::Bytes, bytes) => keys.add(&key, size(bytes)),
                 (Unit::SecondsOrOff, ..0) => keys.add(&key, "off"),
-                (Unit::Seconds | Unit::SecondsOrOff, seconds) => keys.add_duration(&key, seconds),
+                (Unit::Seconds | Unit::SecondsOrOff | Unit::Lifetime, seconds) => {
+                    keys.add_duration(&key, seconds)
+                }
             }
         }
         keys.add_backoff(queue.default_retry_backoff);
@@ -62,8 +64,12 @@ impl Keys {
         keys.add_duration("per", limit.per);
         keys.add_unless_default("smooth", limit.smooth());
         keys.add_unless_default("count-from-end", limit.count_from_end());
-        keys.add_table("tier", &limit.tiers);
-        keys.add_table("for", &limit.amounts);
+        for (key, amounts) in [("tier", &limit.tiers), ("for", &limit.amounts)] {
+            let amounts = amounts
+                .iter()
+                .map(|(key, amount)| (key.clone(), limit_value(*amount)));
+            keys.add_table(key, &amounts.collect::<BTreeMap<_, _>>());
+        }
         keys
     }
 
@@ -105,9 +111,9 @@ impl Keys {
         }
         self.add_unless_default("run", task.run.clone());
         self.add_unless_default("keep-result", task.keep_result);
-        // An explicit 0 overrides the queue's setting, so it is not a default.
+        // Unlimited attempts override the queue's setting, so they are not a default.
         if task.max_attempts != 0 || task.queue_max_attempts == Some(false) {
-            self.add("max-attempts", task.max_attempts);
+            self.add("max-attempts", limit_value(task.max_attempts));
             self.add_unless_default("queue-max-attempts", task.queue_max_attempts());
         }
         self.add_backoff(task.retry_backoff);
@@ -132,9 +138,12 @@ impl Keys {
 
     fn add_duration(&mut self, key: &str, seconds: i64) {
         let text = durations::compact(seconds);
-        // Negative and very long durations can only be written as numbers.
+        // Negative and very long durations can only be written in seconds.
         match parse_seconds(&text) {
             Ok(_) => self.add(key, text),
+            Err(_) if seconds > 0 && key.ends_with("retention") => {
+                self.add(key, format!("{seconds}s"))
+            }
             Err(_) => self.add_unless_default(key, seconds),
         }
     }
@@ -163,6 +172,14 @@ pub fn time_zone(name: &str) -> &str {
     match name.eq_ignore_ascii_case("UTC") {
         true => "",
         false => name,
+    }
+}
+
+/// A stored 0 is unlimited.
+fn limit_value(limit: i64) -> Value {
+    match limit {
+        0 => "off".into(),
+        limit => limit.into(),
     }
 }
 

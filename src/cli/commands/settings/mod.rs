@@ -12,7 +12,6 @@ mod plan;
 mod replica;
 mod report;
 mod retention;
-mod tasks;
 mod writes;
 
 use std::path::PathBuf;
@@ -149,13 +148,18 @@ impl DiffSettings {
 /// Change queues, limits and schedules to match a settings file
 ///
 /// Nothing changes unless the whole file is valid. In the objects that the file names, omitted keys return to their defaults. Whatever
-/// an operator has paused stays paused, and an omitted retention is kept if the default would delete something. If --prune would remove something, it requires confirmation or --yes.
+/// an operator has paused stays paused, and an omitted retention is kept if the default would delete something.
+///
+/// If a retention in the file would delete something now, or --prune would remove something, the command requires confirmation or --yes.
 #[derive(Debug, Args)]
 pub struct ApplySettings {
     #[command(flatten)]
     file: FileFlags,
     #[command(flatten)]
     confirmation: ConfirmationFlag,
+    /// Confirm what --prune removes, but unlike --yes, no deletion of tasks. This suits unattended deployments.
+    #[arg(long, requires = "prune")]
+    confirm_prune: bool,
     /// Keep trying for this long while the cluster is unreachable, rejects the token, or lacks a cluster version that the file needs. A
     /// mistake or a conflict fails immediately [default: the environment variable CORNDOGS_SETTINGS_WAIT, else 0].
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
@@ -170,17 +174,7 @@ impl ApplySettings {
         let client = &mut MutationFlags::from(self.client);
         let reach = &self.file.reach;
         let plan = await_plan(&mut client.client, &file, reach, &mut patience).await?;
-        let asks = self.confirmation.should_ask();
-        let removes = plan.count(Action::Remove) > 0;
-        let deletes_tasks = plan.changes.iter().any(|change| change.deletes_tasks);
-        if asks && (removes || deletes_tasks) {
-            confirm(&format!("{}Continue?", report::format_diff(&plan)))?;
-        } else if removes && !self.confirmation.yes {
-            return Err(CommandError::Usage(format!(
-                "--prune requires confirmation; nothing was done\n{}hint: to make these changes, add --yes",
-                report::format_diff(&plan)
-            )));
-        }
+        require_confirmation(&plan, &self.confirmation, self.confirm_prune)?;
         let mut sent = writes::send_all(client, &plan.writes, plan.cluster_version).await;
         while let Err(error) = sent {
             patience.endure(error).await?;
@@ -188,6 +182,32 @@ impl ApplySettings {
             sent = writes::send_all(client, &rest.writes, rest.cluster_version).await;
         }
         client.render(&plan, report::format_applied)
+    }
+}
+
+fn require_confirmation(
+    plan: &Plan,
+    confirmation: &ConfirmationFlag,
+    confirms_prune: bool,
+) -> Result<(), CommandError> {
+    let (what, remedy) = if confirmation.yes {
+        return Ok(());
+    } else if plan.changes.iter().any(|change| change.deletes_tasks) {
+        (
+            "deleting tasks or payloads",
+            "--yes, or in the Helm chart, set applySettings.confirmDeletion",
+        )
+    } else if plan.count(Action::Remove) > 0 && !confirms_prune {
+        ("--prune", "--confirm-prune or --yes")
+    } else {
+        return Ok(());
+    };
+    let diff = report::format_diff(plan);
+    match confirmation.should_ask() {
+        true => confirm(&format!("{diff}Continue?")),
+        false => Err(CommandError::Usage(format!(
+            "{what} requires confirmation; nothing was done\n{diff}hint: to make these changes, add {remedy}"
+        ))),
     }
 }
 

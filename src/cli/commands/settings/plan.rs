@@ -54,9 +54,6 @@ pub struct Change {
     pub deletes_tasks: bool,
 }
 
-/// The Helm chart uses this instead of the flag, which an image of 0.6.0 would reject.
-const KEEP_VARIABLE: &str = "CORNDOGS_SETTINGS_KEEP_RETENTIONS";
-
 /// What a file may change besides the keys that it states.
 #[derive(Debug, Args)]
 pub struct Reach {
@@ -68,10 +65,6 @@ pub struct Reach {
     /// prefix followed by *.
     #[arg(long, value_name = "PATTERN", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
     only_queues: Vec<String>,
-    /// Keep a queue's retention if even the one that the file states would delete something now. This suits a rollback [default: on if
-    /// the environment variable CORNDOGS_SETTINGS_KEEP_RETENTIONS is true].
-    #[arg(long)]
-    keep_retentions: bool,
 }
 
 #[derive(Default, Serialize)]
@@ -118,9 +111,7 @@ impl Plan {
             .await?;
         let unnamed = plan.find_unnamed(caller, file, reach);
         let pruned = unnamed.iter().filter(|_| reach.prune);
-        let keeps_stated = reach.keep_retentions
-            || std::env::var(KEEP_VARIABLE).is_ok_and(|value| value == "true");
-        plan.keep_retentions(client, file.ids().chain(pruned), keeps_stated)
+        plan.keep_retentions(client, file.ids().chain(pruned))
             .await?;
         plan.compare(file, unnamed, reach.prune);
         plan.order_writes(file, cluster_version)?;
@@ -239,17 +230,10 @@ impl Plan {
         &mut self,
         client: &ClientFlags,
         ids: impl Iterator<Item = &Id>,
-        keeps_stated: bool,
     ) -> Result<(), CommandError> {
         let keep = async |id: &Id| {
             let mut new = self.wanted.queue(&id.name);
-            let kept = keep_if_deleting(
-                client,
-                &self.current.queue(&id.name),
-                &mut new,
-                keeps_stated,
-            )
-            .await?;
+            let kept = keep_if_deleting(client, &self.current.queue(&id.name), &mut new).await?;
             Ok::<_, CommandError>((new, kept))
         };
         let queues = stream::iter(ids.filter(|id| id.kind == Kind::Queue)).map(keep);

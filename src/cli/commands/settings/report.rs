@@ -71,22 +71,12 @@ fn format_plan(plan: &Plan, tense: &str, [create, update, remove]: [&str; 3]) ->
     }
 }
 
-fn format_kept(
-    KeptRetention {
-        queue,
-        key,
-        is_stated,
-        reason,
-    }: &KeptRetention,
-) -> String {
+fn format_kept(KeptRetention { queue, key, reason }: &KeptRetention) -> String {
     let (id, queue) = (Kind::Queue.id(queue), escape_name(&shell_quote(queue)));
-    match is_stated {
-        true => format!("{id} keeps its {key}, because the file's {reason}.\n\n"),
-        false => format!(
-            "{id} keeps its {key}, because the default {reason}.\n\
-             To end that, state a {key} in the file, or run: corndogs queue set {queue} --{key} default\n\n"
-        ),
-    }
+    format!(
+        "{id} keeps its {key}, because the default {reason}.\n\
+         To end that, state a {key} in the file, or run: corndogs queue set {queue} --{key} default\n\n"
+    )
 }
 
 /// Formats a value on one line.

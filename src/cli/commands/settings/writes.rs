@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use corndogs_console::CommandError;
-use corndogs_protocol::queue_settings::SCALARS;
+use corndogs_protocol::queue_settings::{OFF, SCALARS};
+use corndogs_server::api::queues::list_unlimited;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::keys::time_zone;
@@ -30,7 +31,7 @@ pub enum Write {
 
 impl Write {
     pub fn limit(limit: Limit, remove: bool) -> Self {
-        let limit = Some(limit);
+        let limit = Some(list_unlimited(limit));
         Self::Limit(Box::new(SetLimitRequest { limit, remove }))
     }
 
@@ -100,7 +101,9 @@ fn change_queue(old: &QueueSettings, new: QueueSettings) -> Vec<Write> {
     for scalar in SCALARS {
         let value = scalar.response.get(&new);
         let differs = value != scalar.response.get(old);
-        scalar.request.set(&mut request, differs.then_some(value));
+        scalar
+            .request
+            .set(&mut request, differs.then(|| scalar.to_requested(value)));
     }
     // Each of these two can reset the other.
     if new.rate_limit != old.rate_limit
@@ -128,6 +131,10 @@ fn change_queue(old: &QueueSettings, new: QueueSettings) -> Vec<Write> {
 
 fn change_limit(old: &Limit, new: &Limit) -> Vec<Write> {
     let mut request = Limit {
+        amount: new
+            .amount
+            .filter(|amount| *amount > 0)
+            .or((old.amount() > 0).then_some(OFF)),
         smooth: (new.smooth() != old.smooth()).then_some(new.smooth()),
         count_from_end: (new.count_from_end() != old.count_from_end())
             .then_some(new.count_from_end()),
@@ -178,7 +185,9 @@ async fn put_schedule(
         // An operator may have paused it since the plan was made.
         new.keep_pause |= !old.is_paused_by_file;
         // Earlier cluster versions ignore `keep_pause`.
-        new.paused |= old.paused && !version::SCHEDULE_CHANGES.is_in(cluster_version);
+        if old.paused && !version::SCHEDULE_CHANGES.is_in(cluster_version) {
+            new.paused = Some(true);
+        }
     }
     let call = client.mutate(new, ScheduleService::put_schedule);
     call.await.map(drop)
@@ -189,7 +198,7 @@ pub fn to_request(schedule: Schedule) -> PutScheduleRequest {
         name: schedule.name,
         cron: schedule.cron,
         time_zone: schedule.time_zone,
-        paused: schedule.paused,
+        paused: Some(schedule.paused),
         missed: schedule.missed,
         task: schedule.task,
         keep_pause: true,

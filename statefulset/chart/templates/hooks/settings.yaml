@@ -1,7 +1,9 @@
 {{- define "corndogs.settingsContainer" -}}
 {{- $own := default dict .root.Values.applySettings -}}
-{{- $args := list "settings" "apply" "/settings-file/settings.toml" "--yes" -}}
-{{- if $own.prune -}}{{- $args = append $args "--prune" -}}{{- end -}}
+{{- $args := list "settings" "apply" "/settings-file/settings.toml" -}}
+{{- if $own.prune -}}{{- $args = concat $args (list "--prune" "--confirm-prune") -}}{{- end -}}
+{{- /* The confirmation was for the upgrade to this revision, not for a later rollback to it. */ -}}
+{{- if and $own.confirmDeletion (not .isRollback) -}}{{- $args = append $args "--yes" -}}{{- end -}}
 - name: settings
   {{- include "corndogs.hookContainer" (dict "root" .root) | nindent 2 }}
   args:
@@ -10,10 +12,6 @@
     {{- include "corndogs.clientVariables" (dict "root" .root "token" "operator-token") | nindent 4 }}
     - name: CORNDOGS_SETTINGS_WAIT
       value: {{ printf "%ds" .seconds | quote }}
-    {{- if .isRollback }}
-    - name: CORNDOGS_SETTINGS_KEEP_RETENTIONS
-      value: "true"
-    {{- end }}
   volumeMounts:
     {{- append .mounts (dict "name" "settings-file" "mountPath" "/settings-file" "readOnly" true) | toYaml | nindent 4 }}
 {{- end }}

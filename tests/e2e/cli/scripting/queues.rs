@@ -38,7 +38,7 @@ fn counts_in_json() {
 
 #[test]
 fn queues_are_set_and_shown() {
-    let set = run("queue set q --max-in-flight 3 --group-by tenant --retention 60 --format json");
+    let set = run("queue set q --max-in-flight 3 --group-by tenant --retention 60s --format json");
     assert_eq!(set.code, 0, "{}", set.stderr);
     let settings = &set.json()["settings"];
     assert_eq!(settings["max_in_flight"], json!(3));

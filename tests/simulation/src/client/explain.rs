@@ -162,9 +162,9 @@ impl ExplainClient {
         let request = SetQueueRequest {
             queue: queue.to_owned(),
             paused: is_named("paused").then_some(false),
-            max_in_flight: is_named("max_in_flight").then_some(0),
-            max_in_flight_per_group: is_named("max_in_flight_per_group").then_some(0),
-            max_claims_per_s: is_named("max_claims_per_s").then_some(0),
+            max_in_flight: is_named("max_in_flight").then_some(-1),
+            max_in_flight_per_group: is_named("max_in_flight_per_group").then_some(-1),
+            max_claims_per_s: is_named("max_claims_per_s").then_some(-1),
             ..Default::default()
         };
         self.set_queue(request).await

@@ -343,7 +343,7 @@ func work(client *corndogs.Client, asked request) {
 		asked.Functions = []string{"staged"}
 		corndogs.NewFunc[steps, any]("staged", corndogs.Queue(asked.Queue), corndogs.InState(asked.Stage)).Handle(worker, act)
 	}
-	limit, attempts := corndogs.TimeLimit(asked.TimeLimit.span()), corndogs.MaxAttempts(asked.MaxAttempts)
+	limit, attempts := corndogs.TimeLimit(asked.TimeLimit.span()), corndogs.MaxAttempts(cmp.Or(asked.MaxAttempts, corndogs.Unlimited))
 	for name, rule := range cancelRules {
 		if slices.Contains(asked.Functions, name) {
 			corndogs.NewFunc[steps, any](name, limit, attempts, rule).Handle(worker, act)

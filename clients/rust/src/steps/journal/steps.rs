@@ -78,7 +78,10 @@ impl Journal {
         if options.timeout == Some(Duration::ZERO) {
             return Err(self.fatal(name, "the timeout must be positive"));
         }
-        if options.retry.is_some() {
+        if let Some(retry) = options.retry {
+            if retry.max_attempts < 0 {
+                return Err(self.fatal(name, crate::convert::NO_ATTEMPTS));
+            }
             self.require_recovery(name)?;
             self.check_outside_step(name)?;
         }

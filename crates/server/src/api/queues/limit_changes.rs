@@ -1,8 +1,9 @@
 //! Calls that change limits: validates requests and translates them into commands.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use corndogs_protocol::queue_settings::OFF;
 use serde_json::{Value, json};
 use tonic::Status;
 
@@ -25,6 +26,7 @@ use crate::store::keyed_limits::{Limit, MAX_OVERRIDES, MAX_TIERS};
 
 /// A limit number that matches no limit.
 const NO_LIMIT: u64 = u64::MAX;
+const PAUSE_REMEDY: &str = "to stop work, pause the limit";
 
 /// Creates a limit, changes its amounts, or removes it.
 ///
@@ -168,40 +170,25 @@ pub fn translate_set(request: api::SetLimitRequest) -> CheckResult<durable::SetL
         smooth,
         count_from_end,
         tiers,
+        unlimited_keys,
+        unlimited_tiers,
     } = request.limit.unwrap_or_default();
     validate_required_name("limit.name", &name)?;
     validate::queues("limit.queues", &queues)?;
     if queues.iter().any(String::is_empty) {
         return invalid(
             "limit.queues",
-            "must not contain an empty name; leave the list empty to cover all queues",
+            "must not contain an empty name; omit the list to cover all queues",
         );
     }
     validate_keys("limit.by", &by)?;
     validate::name("limit.unit", &unit)?;
-    validate::range("limit.amount", 0..=MAX_UNITS, amount.unwrap_or(0))?;
+    let amount = amount.map(|amount| parse_amount("limit.amount", amount, MAX_UNITS, PAUSE_REMEDY));
+    let amount = amount.transpose()?;
     validate::range("limit.per", 0..=MAX_RETRY_S, per)?;
-    if amounts.len() > MAX_OVERRIDES {
-        let got = amounts.len();
-        return invalid(
-            "limit.amounts",
-            format!("at most {MAX_OVERRIDES} entries, got {got}"),
-        );
-    }
-    for (key, amount) in &amounts {
-        validate_limit_key("limit.amounts", key)?;
-        if key.is_empty() {
-            return invalid(
-                "limit.amounts",
-                "must not contain an empty key; use `amount` to set the default for all keys",
-            );
-        }
-        validate::range(
-            &map_entry_path("limit.amounts", key),
-            -1..=MAX_UNITS,
-            *amount,
-        )?;
-    }
+    let amounts = add_unlimited("limit.amounts", amounts, "unlimited_keys", unlimited_keys)?;
+    let tiers = add_unlimited("limit.tiers", tiers, "unlimited_tiers", unlimited_tiers)?;
+    validate_overrides(&amounts)?;
     validate_tiers(&tiers)?;
     Ok(durable::SetLimit {
         name,
@@ -218,6 +205,69 @@ pub fn translate_set(request: api::SetLimitRequest) -> CheckResult<durable::SetL
         checked_number: 0,
         checked_queues: Vec::new(),
     })
+}
+
+/// Returns the stored form of a limit's size, in which 0 is unlimited. A requested 0 may mean "none", so it is rejected.
+pub(super) fn parse_amount(field: &str, amount: i64, max: i64, remedy: &str) -> CheckResult<i64> {
+    match amount {
+        OFF => Ok(0),
+        0 => invalid(
+            field,
+            format!("must not be 0; {remedy}; to remove the limit, use -1"),
+        ),
+        _ if (1..=max).contains(&amount) => Ok(amount),
+        _ => invalid(
+            field,
+            format!("must be from 1 to {max}, or -1 for no limit, got {amount}"),
+        ),
+    }
+}
+
+/// Adds the unlimited keys to the amounts, as 0, and rejects any other 0.
+fn add_unlimited(
+    field: &str,
+    mut amounts: BTreeMap<String, i64>,
+    list: &str,
+    unlimited: Vec<String>,
+) -> CheckResult<BTreeMap<String, i64>> {
+    let unlimited = BTreeSet::from_iter(unlimited);
+    for (key, amount) in &amounts {
+        let why = match (*amount, unlimited.contains(key)) {
+            (0, false) => format!(
+                "must not be 0; to stop a key's work, pause it; to make it unlimited, list it in `{list}`"
+            ),
+            (0, true) | (_, false) => continue,
+            (_, true) => format!("is also in `{list}`; remove one of them"),
+        };
+        return invalid(&map_entry_path(field, key), why);
+    }
+    amounts.extend(unlimited.into_iter().map(|key| (key, 0)));
+    Ok(amounts)
+}
+
+fn validate_overrides(amounts: &BTreeMap<String, i64>) -> CheckResult {
+    if amounts.len() > MAX_OVERRIDES {
+        let got = amounts.len();
+        return invalid(
+            "limit.amounts",
+            format!("at most {MAX_OVERRIDES} entries, got {got}"),
+        );
+    }
+    for (key, amount) in amounts {
+        validate_limit_key("limit.amounts", key)?;
+        if key.is_empty() {
+            return invalid(
+                "limit.amounts",
+                "must not contain an empty key; use `amount` to set the default for all keys",
+            );
+        }
+        validate::range(
+            &map_entry_path("limit.amounts", key),
+            -1..=MAX_UNITS,
+            *amount,
+        )?;
+    }
+    Ok(())
 }
 
 fn validate_tiers(tiers: &BTreeMap<String, i64>) -> CheckResult {
@@ -280,7 +330,7 @@ pub fn audit_subject(request: &api::SetLimitRequest) -> String {
     }
     let mut set = serde_json::to_value(&limit).unwrap_or_default();
     if let Value::Object(fields) = &mut set {
-        // An amount of 0 is meaningful.
+        // A rejected amount of 0 is recorded too.
         fields.retain(|field, value| match value {
             Value::Null => false,
             Value::String(text) => !text.is_empty(),

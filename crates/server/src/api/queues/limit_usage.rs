@@ -152,17 +152,31 @@ pub fn limits_response(limits: &[Arc<Limit>]) -> api::GetLimitsResponse {
 
 fn limit_to_proto(limit: &Limit) -> api::Limit {
     let kept = &limit.kept;
-    api::Limit {
+    list_unlimited(api::Limit {
         name: limit.name.to_string(),
         queues: kept.queues.clone(),
         by: kept.by.clone(),
         unit: kept.unit.clone(),
-        amount: Some(saturating_i64(kept.amount)),
+        amount: (kept.amount > 0).then(|| saturating_i64(kept.amount)),
         per: kept.per_s,
         amounts: units_to_proto(&kept.amounts),
         smooth: kept.is_smooth.then_some(true),
         count_from_end: kept.counts_from_end.then_some(true),
         tiers: units_to_proto(&kept.tiers),
+        ..api::Limit::default()
+    })
+}
+
+/// Lists the overrides and tiers whose amount is 0 as unlimited, which makes a limit valid in a request.
+pub fn list_unlimited(limit: api::Limit) -> api::Limit {
+    let [unlimited_keys, unlimited_tiers] = [&limit.amounts, &limit.tiers].map(|amounts| {
+        let unlimited = amounts.iter().filter(|(_, amount)| **amount == 0);
+        unlimited.map(|(key, _)| key.clone()).collect()
+    });
+    api::Limit {
+        unlimited_keys,
+        unlimited_tiers,
+        ..limit
     }
 }
 

@@ -8,5 +8,5 @@ pub(super) mod schedules;
 pub(super) mod settings;
 
 // For the dry run of `corndogs settings`.
-pub use limit_usage::limits_response;
+pub use limit_usage::{limits_response, list_unlimited};
 pub use settings::{current_settings, translate_set as translate_set_queue};

@@ -76,7 +76,7 @@ async fn parse_schedule(
         let why = "must be application, command, file or unchanged";
         return Err(invalid_argument("declared_by", why));
     }
-    let missed = request.missed();
+    let (missed, is_paused) = (request.missed(), request.paused());
     let task = parse_template(&backend.translator, request.task.unwrap_or_default())?;
     validate_required_name("name", &request.name)?;
     validate::name("time_zone", &request.time_zone)?;
@@ -104,11 +104,11 @@ async fn parse_schedule(
         }
     };
     Ok(durable::Schedule {
-        next_ns: if request.paused { 0 } else { next_ns },
+        next_ns: if is_paused { 0 } else { next_ns },
         era: reading.era,
         cron,
         time_zone: request.time_zone,
-        is_paused: request.paused,
+        is_paused,
         missed: missed.into(),
         task: Some(task),
         declared_by: request.declared_by,
@@ -303,9 +303,17 @@ pub async fn check(
 
 pub async fn put(
     backend: &Backend,
-    request: PutScheduleRequest,
+    mut request: PutScheduleRequest,
     mut terms: CommandContext,
 ) -> Result<(PutScheduleResponse, i64), Status> {
+    // A file and an edit state the whole schedule, including its pause.
+    if request.paused.is_none() && ![FILE, UNCHANGED].contains(&&*request.declared_by) {
+        request.keep_pause = true;
+        // Without a source, the state machine would take a repeated declaration of a paused schedule for a resume.
+        if request.declared_by.is_empty() {
+            APPLICATION.clone_into(&mut request.declared_by);
+        }
+    }
     let (name, keeps_pause) = (request.name.clone(), request.keep_pause);
     let author = terms
         .caller
@@ -316,7 +324,7 @@ pub async fn put(
     let old = backend.node.read_local(|view| schedule::find(view, &name));
     if let (Some(record), Some(old)) = (&mut terms.audit, old.map_err(to_status)?)
         && schedule_source::has_same_definition(&old, &new)
-        && old.is_paused == new.is_paused
+        && old.is_paused == (new.is_paused || keeps_pause && old.is_paused)
     {
         NO_CHANGED_SETTINGS.clone_into(&mut record.previous);
     }

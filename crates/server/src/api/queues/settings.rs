@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use corndogs_protocol::queue_settings::{self, SCALARS};
+use corndogs_protocol::queue_settings::{self, OFF, SCALARS, Scalar};
 use tonic::Status;
 
 use super::groups;
+use super::limit_changes::parse_amount;
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::limit_fields;
 use crate::api::convert::responses::{self, saturating_i64};
@@ -33,6 +34,7 @@ use crate::store::controls::MAX_WEIGHTS;
 const MAX_WEIGHT: i64 = 1000;
 /// The maximum number of queues in one response.
 const MAX_LISTED: i64 = 1000;
+const PAUSE_REMEDY: &str = "to stop work, pause the queue";
 
 pub async fn set(
     backend: &Backend,
@@ -123,8 +125,7 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
     }
     let mut scalars = durable::SetQueue::default();
     for setting in SCALARS {
-        let value = setting.request.get(&request);
-        validate::range(setting.name, setting.range(), value.unwrap_or(0))?;
+        let value = parse_scalar(setting, &request)?;
         setting.command.set(&mut scalars, value);
     }
     Ok(durable::SetQueue {
@@ -141,6 +142,24 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
         pause_state: request.pause_state.map(parse_state_pause).transpose()?,
         ..scalars
     })
+}
+
+/// Returns the value to store, if the request has one.
+fn parse_scalar(setting: &Scalar, request: &api::SetQueueRequest) -> CheckResult<Option<i64>> {
+    let Some(value) = setting.request.get(request) else {
+        return Ok(None);
+    };
+    if !setting.is_limit() {
+        return validate::range(setting.name, setting.range(), value).map(|()| Some(value));
+    }
+    let remedy = match setting.name {
+        // A rate limit resets this setting anyway.
+        "max_claims_per_s" if value == 0 && request.rate_limit.is_some() => return Ok(Some(0)),
+        "default_max_attempts" => "for no retries, use 1",
+        "dead_retention" => "to purge dead tasks as soon as possible, use 1",
+        _ => PAUSE_REMEDY,
+    };
+    parse_amount(setting.name, value, *setting.range().end(), remedy).map(Some)
 }
 
 fn validate_pause_for(field: &str, seconds: i64, is_paused: bool) -> CheckResult {
@@ -185,7 +204,13 @@ fn validate_required_name(field: &str, name: &str) -> CheckResult {
 }
 
 fn parse_rate(api::RateLimit { amount, per }: api::RateLimit) -> CheckResult<durable::RateLimit> {
-    validate_range("rate_limit.amount", amount, queue_settings::MAX)?;
+    let amount = if (amount, per) == (0, 0) { OFF } else { amount };
+    let amount = parse_amount(
+        "rate_limit.amount",
+        amount,
+        queue_settings::MAX,
+        PAUSE_REMEDY,
+    )?;
     validate::range("rate_limit.per", amount.min(1)..=validate::MAX_RETRY_S, per)?;
     Ok(durable::RateLimit {
         amount: amount.unsigned_abs(),
@@ -424,6 +449,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn zero_limit_is_rejected_and_minus_one_is_stored_as_zero() {
+        let limits = Vec::from_iter(SCALARS.iter().filter(|setting| setting.is_limit()));
+        assert_eq!(limits.len(), 8);
+        for setting in limits {
+            let set = |value| {
+                let mut request = api::SetQueueRequest {
+                    queue: "q".into(),
+                    ..Default::default()
+                };
+                setting.request.set(&mut request, Some(value));
+                translate_set(request).map(|command| setting.command.get(&command))
+            };
+            let why = set(0).unwrap_err().to_string();
+            assert!(why.starts_with(setting.name) && why.contains("-1"), "{why}");
+            assert_eq!((set(-1), set(1)), (Ok(Some(0)), Ok(Some(1))));
+        }
+    }
+
+    #[test]
     fn settings_keep_to_their_ranges() {
         let named = |request: api::SetQueueRequest| {
             translate_set(api::SetQueueRequest {
@@ -453,10 +497,11 @@ mod tests {
             with_pause(&"f".repeat(256), true, 0),
             with_pause("f", false, 1),
             with_pause("f", true, -1),
-            with_rate(-1, 1),
+            with_rate(-2, 1),
             with_rate(1, 0),
+            with_rate(0, 60),
             api::SetQueueRequest {
-                max_in_flight: Some(-1),
+                max_in_flight: Some(-2),
                 ..Default::default()
             },
             api::SetQueueRequest {

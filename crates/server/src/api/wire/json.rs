@@ -93,8 +93,12 @@ pub fn time_field_kind(field: &str) -> Option<TimeFieldKind> {
 }
 
 fn is_duration_setting(name: &str) -> bool {
-    let is_duration =
-        |setting: &&Scalar| matches!(setting.unit, Unit::Seconds | Unit::SecondsOrOff);
+    let is_duration = |setting: &&Scalar| {
+        matches!(
+            setting.unit,
+            Unit::Seconds | Unit::SecondsOrOff | Unit::Lifetime
+        )
+    };
     SCALARS
         .iter()
         .filter(is_duration)

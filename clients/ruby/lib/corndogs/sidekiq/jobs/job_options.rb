@@ -41,12 +41,19 @@ module Corndogs
             uniqueKey: unique_key(options["unique_key"], job),
             uniqueMode: (unique_mode(options["unique_mode"] || "keep") if options["unique_key"]),
             priority: options["priority"],
-            maxAttempts: options["max_attempts"],
+            maxAttempts: max_attempts(options["max_attempts"]),
             queueMaxAttempts: options["max_attempts"].nil?
           }.compact
         end
 
         private
+
+        # The protocol's 0 is unlimited.
+        def max_attempts(attempts)
+          raise ArgumentError, "max_attempts must not be 0; for no repetition, use 1; for no limit, use -1" if attempts.eql?(0)
+
+          attempts == -1 ? 0 : attempts
+        end
 
         def plain?(value) = value.is_a?(Hash) ? value.each_value.all? { |each| plain?(each) } : !value.is_a?(Proc)
 

@@ -68,11 +68,12 @@ export function LimitTable({ found, of, may, again, queue }) {
 }
 
 /** A field that changes the amount for all keys or for one. */
-function Amount({ limit, label, hint, field, done, disabled }) {
+function Amount({ limit, label, hint, field, unlimited, done, disabled }) {
   const [typed, setTyped] = useState({ text: "" });
   const type = ({ target }) => setTyped({ text: target.value, isNumber: target.value !== "" && target.validity.valid });
   return html`<label>${label}<input type="number" min="-1" placeholder=${hint} value=${typed.text} onInput=${type} onKeyDown=${onEnter} disabled=${disabled} /></label>
-    <${ActionButton} kind="primary" run=${() => call("SetLimit", { limit: { name: limit.name, ...field(typed.text) } })} done=${() => { setTyped({ text: "" }); done(); }} disabled=${disabled || !typed.isNumber}>Save</${ActionButton}>`;
+    <${ActionButton} kind="primary" run=${() => call("SetLimit", { limit: { name: limit.name, ...field(typed.text) } })} done=${() => { setTyped({ text: "" }); done(); }} disabled=${disabled || !typed.isNumber}>Save</${ActionButton}>
+    ${unlimited && html`<${ActionButton} run=${() => call("SetLimit", { limit: { name: limit.name, ...unlimited() } })} done=${done} disabled=${disabled}>Make unlimited</${ActionButton}>`}`;
 }
 
 /** The link to a key's tasks. It filters by the key's last component, which is the most specific. */
@@ -113,14 +114,14 @@ function LimitPage({ name, query, may }) {
     ${pause && html`<p class="bar">Paused${pausedUntil(pause)}. <a class="optional" href=${link("audit", "", { find: `pause limit ${name}` })}>View in audit log</a></p>`}
     <p>Limit: ${describeLimit(limit)}. Applies to ${inQueues(limit)}.${one.isPreparing && " The limit is not enforced yet: existing tasks are still being indexed."}</p><${Warnings} one=${one} />
     <div class="row"><${Pause} isPaused=${Boolean(pause)} set=${(pauseFor, reason) => call("PauseLimit", { name, pauseFor, reason })} ask=${confirmResume(name, () => waiting(name))} done=${found.again} disabled=${isReadOnly} /></div>
-    <div class="row"><${Amount} limit=${limit} label="Amount (0 for unlimited)" hint=${limit.amount} field=${amount => ({ amount })} done=${found.again} disabled=${isReadOnly} />
+    <div class="row"><${Amount} limit=${limit} label="Amount (-1 for unlimited)" hint=${limit.amount} field=${amount => ({ amount })} done=${found.again} disabled=${isReadOnly} />
       <${ActionButton} kind="danger" run=${() => call("SetLimit", { limit: { name }, remove: true })} ask=${async () => `Delete the limit ${name}? Its tasks are unblocked immediately, and its recorded usage is discarded.`} confirm="Delete limit" dismiss="Keep it" done=${() => { location.hash = link("limits"); }} disabled=${isReadOnly}>Delete</${ActionButton}></div>
     ${limit.by?.length ? html`<h3>Usage by key</h3>
       <form class="row" onSubmit=${find} key=${wanted}><label>Key<input name="key" type="search" autocapitalize="none" defaultValue=${wanted} placeholder="Contains…" /></label><button>Search</button></form>
       <${Keys} one=${one} of=${found.of} wanted=${wanted} may=${may} again=${found.again} />
       ${limit.tiers && html`<h3>Tiers</h3><p>${describeAmounts(limit.tiers)}</p>`}
       <h3>Per-key overrides</h3>${limit.amounts && html`<p>${describeAmounts(limit.amounts)}</p>`}
-      <div class="row"><label>Key<input ref=${key} autocapitalize="none" defaultValue=${wanted} disabled=${isReadOnly} /></label><${Amount} limit=${limit} label="Override amount (-1 to remove)" field=${amount => ({ amounts: { [key.current.value.trim()]: amount } })} done=${found.again} disabled=${isReadOnly} /></div>` : html`
+      <div class="row"><label>Key<input ref=${key} autocapitalize="none" defaultValue=${wanted} disabled=${isReadOnly} /></label><${Amount} limit=${limit} label="Override amount (-1 to remove)" field=${amount => ({ amounts: { [key.current.value.trim()]: amount } })} unlimited=${() => ({ unlimitedKeys: [key.current.value.trim()] })} done=${found.again} disabled=${isReadOnly} /></div>` : html`
       ${sum && html`<p><${Usage} use=${sum} /> used, ${count(sum.waiting)} waiting.${!pause && nextRefill(sum) && ` Next refill ${number(sum.nextBack) ? "at " : ""}${nextRefill(sum)}.`}</p>`}
       <${Table} label="Queues" of=${found.of} titles=${["Queue", "#Running", "#Waiting"]}>${queues.map(use => html`<tr key=${use.queue}><td><a href=${link("queue", use.queue)}>${use.queue}</a></td><td class="n">${countOrDash(use.reserved)}</td><td class="n">${countOrDash(use.waiting)}</td></tr>`)}</${Table}>`}`;
 }
@@ -143,7 +144,7 @@ function NewLimit({ may, again }) {
     await call("SetLimit", { limit: { name: name.trim(), queues: names(queues), by: names(by), unit: declaredUnit(unit.trim()), amount: amount || undefined, per } });
     form.current.reset();
   };
-  const field = (name, label, hint, type = "text") => html`<label>${label}<input name=${name} type=${type} min="0" autocapitalize="none" placeholder=${hint} /></label>`;
+  const field = (name, label, hint, type = "text") => html`<label>${label}<input name=${name} type=${type} min="1" autocapitalize="none" placeholder=${hint} /></label>`;
   return html`<form class="row card" ref=${form} onSubmit=${event => event.preventDefault()} onKeyDown=${event => event.key === "Enter" && event.target.name && form.current.querySelector("button").click()}>${field("name", "New limit name", "customers")}${field("queues", "Queues", "All")}${field("by", "Per metadata key", "customer")}${field("amount", "Amount", "30", "number")}
     <label>Period<select name="per"><option value="0">None (concurrency limit)</option>${PERIODS.map(seconds => html`<option value=${seconds}>${formatSeconds(seconds)}</option>`)}</select></label>${field("unit", "Unit", "None")}
     <${ActionButton} kind="primary" disabled=${!may("operate")} run=${set} done=${again}>Create</${ActionButton}></form>`;
