@@ -51,7 +51,8 @@ func TestAnEmptySelectionOfStatusesChangesNoTask(t *testing.T) {
 	ctx, client := begin(t), corndogstest.Server(t)
 	must(note.Submit(ctx, client, number{}, corndogs.Queue("q")))(t)
 	equal(t, must(client.CancelAll(ctx, corndogs.Filter{Queue: "q", Statuses: []string{}}))(t), 0)
-	equal(t, must(client.CancelAll(ctx, corndogs.Filter{Queue: "q"}))(t), 1)
+	is(t, errorOf(client.CancelAll(ctx, corndogs.Filter{Queue: "q", UUID: ""})), corndogs.ErrInvalid)
+	equal(t, must(client.CancelAll(ctx, corndogs.Filter{Queue: "q", Everything: true}))(t), 1)
 }
 
 func TestQueueSettings(t *testing.T) {

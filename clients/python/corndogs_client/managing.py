@@ -324,21 +324,18 @@ class Tasks:
         """
         if _is_nothing(which):
             return
-        async for page in self._pages(_filter(which), order, newest_first=newest_first, with_payload=with_payload):
-            for listed in page:
-                yield to_dataclass(ListedTask, listed)
-
-    async def _pages(
-        self, wanted: looking_pb2.TaskFilter, order: str = "uuid", **options: Any
-    ) -> AsyncIterator[Sequence[pb.ListedTask]]:
-        request = looking_pb2.ListTasksRequest(filter=wanted, page_size=_PAGE, order=order, **options)
+        wanted = _filter(which)
+        request = looking_pb2.ListTasksRequest(
+            filter=wanted, page_size=_PAGE, order=order, newest_first=newest_first, with_payload=with_payload
+        )
         while True:
             answer = await self._nodes.call("ListTasks", request, pb.ListTasksResponse, changes=False)
             if (wanted.statuses or wanted.unique_key or order != "uuid") and "task_statuses" not in answer.capabilities:
                 raise errors.too_old("status, unique_key and order")
             if wanted.stage and "stages" not in answer.capabilities:
                 raise errors.too_old("stage")
-            yield answer.tasks
+            for listed in answer.tasks:
+                yield to_dataclass(ListedTask, listed)
             request.page_token = answer.next_page_token
             if not answer.next_page_token:
                 return
@@ -348,7 +345,8 @@ class Tasks:
     ) -> int:
         """Cancels all matching tasks, except in-flight ones unless `include_in_flight` is set. Returns their number.
 
-        An empty filter is rejected unless `everything` is set. The same applies to `requeue` and `update`.
+        A filter that is empty or has only a queue is rejected unless `everything` is set, and so is a condition that
+        is an empty string. The same applies to `requeue`, `run_now` and `update`.
         With `force`, functions that handle cancellation don't get to compensate.
         """
         kind = (looking_pb2.CancelTasksRequest, looking_pb2.CancelTasksResponse)
@@ -376,10 +374,10 @@ class Tasks:
 
     async def run_now(self, which: TaskFilter, *, everything: bool = False) -> int:
         """Like `requeue`, but `status` defaults to `scheduled`: ends the delay of the matching tasks."""
-        _check_not_empty(which, everything)
-        if not _is_nothing(which) and which.status is None:
+        # A filter without a condition gets no status, so that the server rejects it.
+        if not _is_nothing(which) and which.status is None and (everything or replace(which, queue=None) != _EVERY):
             which = replace(which, status="scheduled")
-        return await self.requeue(which)
+        return await self.requeue(which, everything=everything)
 
     async def update(
         self,
@@ -409,27 +407,32 @@ class Tasks:
         everything: bool,
         **changes: str | int | None,
     ) -> int:
-        _check_not_empty(which, everything)
         if _is_nothing(which):
             return 0
-        wanted = _filter(which)
-        target = looking_pb2.BulkTarget(filter=wanted, include_in_flight=include_in_flight, max_tasks=_CHANGED_AT_ONCE)
+        for name in ("queue", "state", "stage", "worker", "run"):
+            if getattr(which, name) == "":
+                raise ValueError(f"{name}: is empty, which would select more tasks; omit it if that is intended")
+        await self._check_server(which.queue)
+        target = looking_pb2.BulkTarget(
+            filter=_filter(which),
+            include_in_flight=include_in_flight,
+            max_tasks=_CHANGED_AT_ONCE,
+            everything=everything,
+        )
         changed = 0
-        if wanted.statuses or wanted.unique_key or wanted.stage:
-            # A call may fail over to an older node, which ignores these fields. The uuids bound what it changes.
-            wanted.is_archived = which.archived
-            # Listing the newest task first excludes those that are submitted in the meantime.
-            uuids = [listed.task.uuid async for page in self._pages(wanted, newest_first=True) for listed in page][::-1]
-            for start in range(0, len(uuids), _PAGE):
-                target.filter.uuids[:] = uuids[start : start + _PAGE]
-                changed += (await self._nodes.call(method, kind[0](target=target, **changes), kind[1])).changed
-            return changed
         while True:
             answer = await self._nodes.call(method, kind[0](target=target, **changes), kind[1])
             changed += int(answer.changed)
             target.page_token = answer.next_page_token
             if not target.page_token:
                 return changed
+
+    async def _check_server(self, queue: str | None) -> None:
+        """An older node would accept a filter without a condition, and ignore the conditions that it doesn't know."""
+        request = looking_pb2.ListTasksRequest(filter=looking_pb2.TaskFilter(queue=queue, uuids=[str(UUID(int=0))]))
+        answer = await self._nodes.call("ListTasks", request, pb.ListTasksResponse, changes=False)
+        if "strict_bulk" not in answer.capabilities:
+            raise errors.too_old("bulk changes")
 
     async def dead(self, queue: str = "") -> tuple[DeadCause, ...]:
         """Groups the dead tasks of one queue, or of all queues, by cause. The most recent cause comes first."""
@@ -448,11 +451,6 @@ class Tasks:
         request = looking_pb2.GetTaskRequest(uuid=wire.uuid_of(task), explain=True)
         answer = await self._nodes.call("GetTask", request, pb.GetTaskResponse, changes=False)
         return to_dataclass(Waiting, answer.waiting) if answer.HasField("waiting") else None
-
-
-def _check_not_empty(which: TaskFilter, everything: bool) -> None:
-    if which == _EVERY and not everything:
-        raise ValueError("the filter is empty; pass everything=True to select all tasks in all queues")
 
 
 def _is_nothing(which: TaskFilter) -> bool:

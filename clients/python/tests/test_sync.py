@@ -158,17 +158,21 @@ def test_many_tasks(client):
     assert [each.kind for each in client.tasks.history(dead)] == ["submitted", "claimed", "failed"]
     assert client.tasks.requeue(TaskFilter(queue="q", state="dead")) == 1
     assert client.tasks.why_waiting(dead).ahead in range(5)
-    assert client.tasks.update(TaskFilter(queue="q"), priority=3) == 5
+    assert client.tasks.update(TaskFilter(queue="q"), priority=3, everything=True) == 5
     listed = list(client.tasks.list(TaskFilter(queue="q"), with_payload=True))
     assert sorted(each.task.decode() for each in listed) == [0, 1, 2, 3, 4]
     assert {each.task.priority for each in listed} == {3}
     assert list(client.tasks.list(TaskFilter(uuids=[]))) == []
     assert client.tasks.cancel(TaskFilter(uuids=[])) == 0
-    with pytest.raises(ValueError, match="everything=True"):
-        client.tasks.cancel(TaskFilter())
+    for unconditional in (TaskFilter(), TaskFilter(queue="q", uuids=None), TaskFilter(queue="q", in_flight=False)):
+        with pytest.raises(InvalidArgument, match="everything"):
+            client.tasks.cancel(unconditional)
+    for unset in (TaskFilter(queue="", state="submitted"), TaskFilter(queue="q", status="waiting", run="")):
+        with pytest.raises(ValueError, match="is empty"):
+            client.tasks.cancel(unset)
     with pytest.raises(TypeError, match="TaskFilter"):
         client.tasks.cancel("q")
-    assert client.tasks.cancel(TaskFilter(queue="q")) == 5
+    assert client.tasks.cancel(TaskFilter(queue="q"), everything=True) == 5
     assert len(list(client.tasks.list(TaskFilter(queue="q", archived=True)))) == 5
 
 

@@ -314,7 +314,12 @@ async fn a_worker_changes_its_task_by_command() {
     let (is_done, said) = command(&guarded, "bills", &line).await;
     assert!(!is_done && said.contains("role work"), "{said}");
     // Many tasks at once are the operators'.
-    let (is_done, said) = command(&guarded, "mail", "update-tasks -q mail --priority 1").await;
+    let (is_done, said) = command(
+        &guarded,
+        "mail",
+        "update-tasks -q mail --everything --priority 1",
+    )
+    .await;
     assert!(!is_done && said.contains("operate"), "{said}");
 }
 

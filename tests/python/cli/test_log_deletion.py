@@ -22,7 +22,7 @@ def fail(shop: Shop, retry_after: int = -1, message: str = f"bad password {SECRE
 def shown(shop: Shop, *uuids: str) -> str:
     """What the commands and the dashboard's calls report about these tasks and their queue."""
     commands = [("task", verb, uuid) for uuid in uuids for verb in ("get", "history", "logs")]
-    printed = [shop.text(*words) for words in [*commands, ("dead", "causes"), ("overview", "--history")]]
+    printed = [shop.text(*words) for words in [*commands, ("dead", "causes", "--format", "json"), ("overview", "--history")]]
     calls = [shop.call(method, uuid=uuid) for uuid in uuids for method in ("GetTask", "GetSteps")]
     return str([printed, calls, history(shop), shop.call("ListCauses")])
 
@@ -76,7 +76,7 @@ def test_copies_in_schedules_and_pauses_are_erased(server: Server, tmp_path: Pat
     shop.run("schedule", "run", "nightly")
     dead = fail(shop)
     shop.call("SubmitTask", queue="q")
-    pausing = fail(shop, 3600, pauseLimits=["api"])
+    pausing = fail(shop, 3600, f"throttled {SECRET}", pauseLimits=["api"])
     for uuid, command in ((dead, ("schedule", "get", "nightly")), (pausing, ("limit", "get", "api"))):
         assert SECRET in str(shop.json(*command))
         shop.run("task", "delete-logs", uuid)
@@ -90,7 +90,7 @@ def test_step_failure_is_erased_once_no_replay_needs_it(server: Server, tmp_path
     lease = {"uuid": uuid, "attempt": shop.call("GetNextTask", queue="q")["task"]["attempt"]}
     for name, caught in (("caught", []), ("uncaught", [{"name": "caught"}])):
         shop.call("BeginStep", name=name, caught=caught, **lease)
-        shop.call("SaveStep", name=name, failure={"errorType": "E", "message": f"{name} {SECRET}"}, maxAttempts=1, value="c2VjcmV0", **lease)
+        shop.call("SaveStep", name=name, failure={"errorType": "E", "message": f"{name} {SECRET}"}, retry={"maxAttempts": 1}, value="c2VjcmV0", **lease)
     shop.call("FailTask", retryAfter=-1, failedStep="uncaught", **lease)
 
     shop.run("task", "delete-logs", uuid)
@@ -102,6 +102,7 @@ def test_step_failure_is_erased_once_no_replay_needs_it(server: Server, tmp_path
     assert SECRET not in shown(shop, uuid)
 
 
+@pytest.mark.slow
 def test_secret_reaches_no_webhook_and_leaves_the_incidents_of_every_node(tmp_path: Path, clock) -> None:
     with serve_webhook() as webhook:
         cluster = Cluster(tmp_path, "--notify-url", webhook.url, clock=clock)

@@ -1,8 +1,13 @@
 """A bulk call never selects more tasks than its caller meant."""
 
+import sys
+
 import grpc
 import pytest
+from servers import ROOT
 from test_task_log_calls import Api
+
+sys.path.append(str(ROOT / "clients" / "python"))
 
 from corndogs_client._proto import looking_pb2 as pb
 

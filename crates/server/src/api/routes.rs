@@ -28,6 +28,7 @@ use super::tasks::{
     bulk, celery, completions, finish_attempt, id_lookup, inspect, lifecycle, list, logs, rerun,
     steps, submit, submit_each,
 };
+use super::wire::bulk_requests;
 use super::workflows::{cancel_run, get_run, list_runs, parts};
 use crate::access::{AccessDenied, RoleScope};
 use crate::background::pin_in_place;
@@ -100,6 +101,7 @@ macro_rules! calls {
     };
     (@answer $kind:ident $name:ident $function:path) => {
         CallHandler::One(|calls, request| pin_in_place(|| async move {
+            bulk_requests::check_protobuf(stringify!($name), request.get_ref())?;
             let backend = &*calls.backend;
             let work = |request, more| $function(backend, request, more);
             Ok(box_reply(calls.$name.$kind(decode_request(request)?, work).await?))

@@ -52,6 +52,7 @@ type request struct {
 	Stage       string
 	Order       corndogs.Order
 	NewestFirst bool `json:"newest_first"`
+	Everything  bool
 
 	MaxAbandoned     *int    `json:"max_abandoned"`
 	DefaultTimeLimit seconds `json:"default_time_limit_s"`
