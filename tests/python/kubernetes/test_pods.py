@@ -1,11 +1,13 @@
 """The chart's pods and hooks, run as processes in network namespaces: restarts, lost volumes, scaling, restores and TLS."""
 
+import http.client
 import shlex
 import signal
 import socket
 import ssl
 import subprocess
 import zlib
+from contextlib import closing
 
 import pods
 import pytest
@@ -156,7 +158,20 @@ def test_only_who_has_a_token_may_do_anything(cluster):
         ran = pod.exec("cluster", "remove-node", "3", *flags)
         assert ran.returncode != 0 and ("role admin" in ran.stderr or "--admin-listen" in ran.stderr), ran
     assert_nobody_else_speaks_to_peers(cluster, pod)
+    assert_http_port_serves_other_pods_only_metrics(cluster, pod)
     wait_for_voters(cluster, {1, 2, 3})
+
+
+def assert_http_port_serves_other_pods_only_metrics(cluster, pod):
+    def statuses(host):
+        for path in ("/metrics", "/"):
+            with closing(http.client.HTTPConnection(host, 8080, pods.PATIENCE)) as connection:
+                connection.request("GET", path)
+                yield connection.getresponse().status
+
+    assert pods.inside(cluster.client, lambda: list(statuses(pod.address))) == [200, 403]
+    # A port-forward connects to localhost inside the pod.
+    assert pods.inside(pod.space, lambda: list(statuses("127.0.0.1"))) == [200, 200]
 
 
 def assert_nobody_else_speaks_to_peers(cluster, pod):
