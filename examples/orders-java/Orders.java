@@ -179,19 +179,17 @@ public final class Orders {
       throw new Stopping();
     }
     var request = ExtendTaskRequest.newBuilder().setUuid(task.getUuid()).setAttempt(task.getAttempt());
-    request.setCurrentState(task.getCurrentState()); // Detects an expired lease.
     change(() -> withNewKey().extendTask(request.build()), ExtendTaskResponse::hasTask);
   }
 
-  /** An empty payload keeps the task's payload. An omitted priority would become 0. */
+  /** The task keeps the state, the priority and the payload that the request omits. */
   private UpdateTaskResponse update(Task task, UpdateTaskRequest.Builder request) throws LeaseLost {
     request.setUuid(task.getUuid()).setAttempt(task.getAttempt());
-    request.setCurrentState(task.getCurrentState()).setPriority(task.getPriority());
     return change(() -> withNewKey().updateTask(request.build()), UpdateTaskResponse::hasTask);
   }
 
   private void checkpoint(Task task, ByteString payload) throws LeaseLost {
-    update(task, UpdateTaskRequest.newBuilder().setNewState(task.getCurrentState()).setPayload(payload));
+    update(task, UpdateTaskRequest.newBuilder().setPayload(payload));
   }
 
   /** Hands the task to its next stage, and claims another in the same call. Returns null if it got none. */
@@ -224,7 +222,7 @@ public final class Orders {
   private void fail(Task task, Exception error) throws LeaseLost {
     var message = error.getMessage() == null ? error.toString() : error.getMessage();
     var request = FailTaskRequest.newBuilder().setUuid(task.getUuid()).setAttempt(task.getAttempt());
-    request.setMessage(message.substring(0, Math.min(message.length(), 250))); // The limit is 1,024 bytes.
+    request.setMessage(message);
     request.setRetryAfter(error instanceof Rejected ? -1 : 0);
     change(() -> withNewKey().failTask(request.build()), FailTaskResponse::hasTask);
   }

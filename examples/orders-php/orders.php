@@ -135,24 +135,12 @@ function heartbeat(array $task): void
     if (is_stopping()) {
         throw new Stopping();
     }
-    // The state detects an expired lease.
-    change($task, 'ExtendTask', ['currentState' => $task['currentState']]);
-}
-
-/** An empty payload keeps the task's payload. An omitted priority would become 0. */
-function new_update(array $task, string $state, string $payload = ''): array
-{
-    return [
-        'currentState' => $task['currentState'],
-        'newState' => $state,
-        'payload' => base64_encode($payload),
-        'priority' => $task['priority'] ?? 0,
-    ];
+    change($task, 'ExtendTask', []);
 }
 
 function checkpoint(array $task, string $payload): void
 {
-    change($task, 'UpdateTask', new_update($task, $task['currentState'], $payload));
+    change($task, 'UpdateTask', ['payload' => base64_encode($payload)]);
 }
 
 function payload(array $task): string
@@ -168,7 +156,7 @@ function charge(array $task): array
         throw new Rejected('card declined');
     }
     echo "charged {$order['id']}\n";
-    return ['UpdateTask', new_update($task, 'paid')];
+    return ['UpdateTask', ['newState' => 'paid']];
 }
 
 function pack_items(array $task): array
@@ -222,8 +210,7 @@ function process(Lease $lease, callable $handler, ?array $claimNext): ?Lease
     } catch (Stopping) {
         change($task, 'ReleaseTask', ['hasBegun' => true]);
     } catch (Throwable $error) {
-        $message = substr($error->getMessage(), 0, 250); // The limit is 1,024 bytes.
-        change($task, 'FailTask', ['message' => $message, 'retryAfter' => $error instanceof Rejected ? -1 : 0]);
+        change($task, 'FailTask', ['message' => $error->getMessage(), 'retryAfter' => $error instanceof Rejected ? -1 : 0]);
     }
     return null;
 }
