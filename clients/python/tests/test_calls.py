@@ -59,7 +59,7 @@ def test_a_submit_says_all_it_was_given(server):
             "q",
             {"a": [1, "ü"]},
             current_state="new",
-            auto_target_state="busy",
+            auto_target_state="dead",
             timeout=timedelta(seconds=1.5),
             priority=-3,
             uuid=UNKNOWN,
@@ -72,7 +72,7 @@ def test_a_submit_says_all_it_was_given(server):
         )
         task = await client.submit(wanted)
         assert (task.uuid, task.queue) == (str(UNKNOWN), "q")
-        assert (task.current_state, task.auto_target_state) == ("new", "busy")
+        assert (task.current_state, task.auto_target_state) == ("new", "dead")
         assert task.decode() == {"a": [1, "ü"]}
         assert (task.priority, task.unique_key, task.metadata) == (-3, "k", {"trace": "1"})
         assert (task.timeout, task.claim_timeout, task.max_attempts) == (2 * SECOND, 60 * SECOND, 5)

@@ -1,5 +1,7 @@
 """Joins on the command line: failed parts, and absent results."""
 
+import time
+
 import pytest
 from polling import until
 from test_guesses import Shell
@@ -31,22 +33,26 @@ def test_an_approval_that_expires_starts_no_refund(sh):
     assert f"{approval} is expired" in sh(f"task get {refund}")["task"]["last_error"]
 
 
-def test_parts_explain_results_that_were_not_kept_or_have_expired(start):
-    sh = Shell(start("--result-retention", "1s").port)
-    expired, not_kept, empty = sh.submit("--keep-result"), sh.submit(), sh.submit("--keep-result")
-    for part in expired, not_kept:
-        sh(f"task complete {part} --result 7")
+def missing(sh, join):
+    return [part["result_missing"] for part in sh(f"task parts {join}")["parts"]]
 
-    def missing():
-        join = sh.submit(f"--after {expired},{not_kept},{empty}")
-        reasons = [part["result_missing"] for part in sh(f"task parts {join}")["parts"]]
-        if not reasons[0]:
-            # A live join retains the result.
-            sh(f"task cancel {join}")
-        return reasons[0] and join
 
-    until(lambda: sh(f"task get {expired}").get("result") is None)
-    join = until(missing)
+def test_parts_explain_a_result_that_was_not_kept(sh):
+    not_kept, empty = sh.submit(), sh.submit("--keep-result")
+    join = sh.submit(f"--after {not_kept},{empty}")
+    sh(f"task complete {not_kept} --result 7")
     sh(f"task complete {empty}")
-    reasons = [part["result_missing"] for part in sh(f"task parts {join}")["parts"]]
-    assert ["expired" in reasons[0], "keep_result" in reasons[1], reasons[2]] == [True, True, ""]
+    assert missing(sh, join) == ["it was submitted without keep_result", ""]
+
+
+def test_parts_explain_a_result_that_has_expired(start):
+    sh = Shell(start("--result-retention", "1s").port)
+
+    def reason():
+        # Only a join reveals whether an expired result is deleted yet, and then retains it. Each try thus needs a new part.
+        part = sh.submit("--keep-result")
+        sh(f"task complete {part} --result 7")
+        time.sleep(2.5)
+        return missing(sh, sh.submit(f"--after {part}"))[0]
+
+    assert "expired" in until(reason)

@@ -33,7 +33,7 @@ async fn a_typed_task_goes_in_and_comes_out() {
     let submitted = client
         .submit("mail", &mail())
         .priority(7)
-        .auto_target_state("submitted-working")
+        .auto_target_state("dead")
         .timeout(Duration::from_secs(60))
         .claim_timeout(Duration::from_secs(30))
         .metadata("from", "corn")
@@ -302,4 +302,20 @@ async fn a_submitters_handle_cancels_a_running_task_but_a_stale_snapshot_does_no
     claim(&client, "work").await;
     assert!(client.cancel(&snapshot).await.unwrap_err().is_lost());
     assert_eq!(client.cancel(&handle).await.unwrap().state, "canceled");
+}
+
+#[tokio::test]
+async fn an_update_sets_priority_zero_and_an_earlier_snapshot_no_longer_matches() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let submitted = client.submit("a", &1).priority(4).send().await.unwrap();
+    let moved = client.update(&submitted, Update::to("new")).await.unwrap();
+    assert_eq!(moved.priority, 4);
+    let late = client.complete(&submitted).await;
+    assert!(matches!(late, Err(Error::NotFound)), "{late:?}");
+
+    let claim = Claim::of("a").state("new");
+    let held = client.claim(claim).await.unwrap().unwrap();
+    let lowered = client.update(&held, Update::to("paid").priority(0));
+    assert_eq!(lowered.await.unwrap().priority, 0);
 }
