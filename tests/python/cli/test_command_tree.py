@@ -232,8 +232,8 @@ def test_destructive_commands_show_the_count_and_ask_at_a_terminal(cli, words):
     assert ended["task"]["current_state"] == "canceled"
 
 
-@pytest.mark.parametrize("words", ["dead purge --all", "queue set mail --dead-retention 1"])
-def test_surprising_deletions_ask_only_at_a_terminal(cli, words):
+@pytest.mark.parametrize(("words", "in_script"), [("dead purge --all", ""), ("queue set mail --dead-retention 1s", "--yes")])
+def test_surprising_deletions_ask_at_a_terminal(cli, words, in_script):
     uuid = submit(cli)
     cli.run("task", "claim", "-q", "mail")
     cli.run("task", "fail", uuid, "--retry-after", "-1")
@@ -242,7 +242,7 @@ def test_surprising_deletions_ask_only_at_a_terminal(cli, words):
     code, shown = at_terminal(cli, b"n\n", *words.split())
     assert code == FAILED and "nothing was done" in shown, shown
     assert cli.json("overview")["dead"] == 1
-    cli.run(*words.split())
+    cli.run(*words.split(), *in_script.split())
     until(lambda: not cli.json("overview")["dead"])
 
 

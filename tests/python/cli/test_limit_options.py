@@ -46,7 +46,7 @@ def test_ending_an_outage_keeps_the_pauses_of_keys(cli: Cli) -> None:
 
 
 def test_misspellings_are_reported(cli: Cli) -> None:
-    run(cli, "limit set tokens -q chat --by org --unit tokens --amount 100 --per 1m")
+    run(cli, "limit set tokens --by org --unit tokens --amount 100 --per 1m")
     for cost, key in [("token", "org"), ("tokens", "organisation"), ("tokens", "org")]:
         submit(cli, "chat", "--cost", f"{cost}=5", **{key: "acme"})
     no_unit, no_key, correct = (claim(cli, "chat") for _ in range(3))

@@ -197,7 +197,7 @@ def test_file_is_read_as_people_save_it(sh: Settings) -> None:
         windows.encode("utf-16"),
         ("\ufeff" + windows).encode("utf-16-be"),
         SAMPLE.replace("max-attempts", "max_attempts").replace("rate-limit", "rateLimit").replace("[queue", "[Queues"),
-        SAMPLE.replace('"7d"', "604800").replace('"1m"', '"60"').replace("= 10\n", '= "10"\n').replace('["sms"]', '"sms"'),
+        SAMPLE.replace('"7d"', '"604800s"').replace('"1m"', '"60"').replace("= 10\n", '= "10"\n').replace('["sms"]', '"sms"'),
         SAMPLE.replace("= 10\n", "= 10.0\n").replace("1000000", "1e+06").replace("[queue.mail]\n", '[queue]\n  [queue."mail"]\n    '),
         SAMPLE.replace("max-attempts = 10", "retries = 9").replace('cron = "0 3 * * *"', 'cron = " 0 3  * * * "'),
     ]:
@@ -247,7 +247,8 @@ MISTAKES = [
     ("[queue.q]\nretention = 7d", "durations need quotes"),
     ("[queue.q]\nretention = 'soon'", 'retention: invalid value "soon": must be whole seconds with a unit'),
     ("[queue.q]\nmax-attempts = 1.5", 'max-attempts: invalid value "1.5": must be a whole number'),
-    ("[queue.q]\nmax-attempts = -1", "max-attempts: must be from 0 to"),
+    ("[queue.q]\nmax-attempts = -1", "must be greater than 0"),
+    ("[queue.q]\nmax-attempts = 2000000000000", "max-attempts: must be from 1 to"),
     ("[queue.q]\nmax-attempts = [1]", "max-attempts: must be a single"),
     ("[queue.q]\nfair = true", "fair: fair scheduling requires group_by"),
     ("[queue.q]\nfair = 'yes'", "must be one of true, false"),
@@ -308,7 +309,7 @@ def test_overrides_change_only_with_their_table(sh: Settings) -> None:
 def test_rate_limit_and_claims_per_second_change_independently(sh: Settings) -> None:
     sh("task submit -q q")
     for rate, claims in [("5/s", 5), ("5/s", 9), ("5/min", 9), ("5/min", 0), ("5/s", 5), ("off", 5), ("5/s", 5), ("off", 0)]:
-        sh.apply(f"[queue.q]\nrate-limit = '{rate}'\nmax-claims-per-s = {claims}")
+        sh.apply(f"[queue.q]\nrate-limit = '{rate}'\nmax-claims-per-s = '{claims or 'off'}'")
         saved = sh.queue("q")
         assert ((saved["rate_limit"] or {}).get("per"), saved["max_claims_per_s"]) == ({"5/s": 1, "5/min": 60}.get(rate), claims)
 
