@@ -412,7 +412,9 @@ class Tasks:
         for name in ("queue", "state", "stage", "worker", "run"):
             if getattr(which, name) == "":
                 raise ValueError(f"{name}: is empty, which would select more tasks; omit it if that is intended")
-        await self._check_server(which.queue)
+        # The role `work` may update a single task, but not list tasks.
+        if len(which.uuids or ()) != 1:
+            await self._check_server(which.queue)
         target = looking_pb2.BulkTarget(
             filter=_filter(which),
             include_in_flight=include_in_flight,
