@@ -371,7 +371,7 @@ async fn the_defaults_of_a_queue_go_before_those_of_the_server() {
     let named = |queue: &str, timeout| SubmitTaskRequest {
         queue: queue.into(),
         timeout,
-        auto_target_state: "late".into(),
+        auto_target_state: "dead".into(),
         ..submit("")
     };
     for (queue, timeout, waits, works) in [("q", 0, 7, 9), ("q", -1, 0, 0), ("other", 0, 50, 50)] {
@@ -477,7 +477,7 @@ async fn what_no_queue_can_have_is_refused() {
         (
             "max_in_flight",
             SetQueueRequest {
-                max_in_flight: Some(-1),
+                max_in_flight: Some(0),
                 ..settings()
             },
         ),

@@ -194,13 +194,13 @@ def test_each_rate_limit_replaces_the_previous_one(start, is_atomic):
     assert set_rate("5/s") == (5, [(5, 1)] if is_atomic else [])
     assert set_rate("1/d") == (0, [(1, 86400)])
     cli.run("queue", "set", "mail", "--rate-limit", "1/400d", code=FAILED)
-    cli.run("queue", "set", "mail", "--rate-limit", "9/min", "--max-in-flight=-1", code=FAILED)
+    cli.run("queue", "set", "mail", "--rate-limit", "9/min", "--max-in-flight=2000000000000", code=FAILED)
     if not is_atomic:
         cli.run("limit", "pause", "mail-rate-limit", "--for", "1h")
         assert b"is paused" in cli.run("queue", "set", "mail", "--rate-limit", "9/min", code=FAILED).stderr
     assert cli.json("queue", "list")["queues"][0]["rate_limit"] == {"amount": 1, "per": 86400}
     assert [(one["amount"], one["per"]) for one in cli.json("queue", "get", "mail")["limits"]] == [(1, 86400)]
-    assert set_rate("0") == (0, [])
+    assert set_rate("off") == (0, [])
 
 
 def at_terminal(cli, answer, *words):

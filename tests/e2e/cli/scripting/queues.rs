@@ -38,7 +38,8 @@ fn counts_in_json() {
 
 #[test]
 fn queues_are_set_and_shown() {
-    let set = run("queue set q --max-in-flight 3 --group-by tenant --retention 60s --format json");
+    let set =
+        run("queue set q --max-in-flight 3 --group-by tenant --retention 60s --yes --format json");
     assert_eq!(set.code, 0, "{}", set.stderr);
     let settings = &set.json()["settings"];
     assert_eq!(settings["max_in_flight"], json!(3));
@@ -94,6 +95,7 @@ fn limits_are_set_and_shown() {
             "name": "user", "queues": ["chat", "agents"], "by": ["org", "user"], "unit": "tokens",
             "amount": 100_000, "per": 86400, "amounts": {"acme/ann": 500_000},
             "smooth": null, "count_from_end": null, "tiers": {},
+            "unlimited_keys": [], "unlimited_tiers": [],
         })
     );
     let set = run("limit set tenants -q exports --by tenant --amount 2");
