@@ -27,11 +27,10 @@ class ApiTest < SidekiqTest
   end
 
   def test_delete_spares_a_job_that_has_changed_its_state_since_it_was_read
-    Echo.perform_async
+    jid = Echo.perform_async
     record = Sidekiq::Queue.new.first
-    uuid = call("GetNextTask", queue:).dig("task", "uuid")
-    update(uuid, newState: "on-hold")
-    assert_equal [false, "on-hold"], [record.delete, task(uuid).dig("task", "currentState")]
+    update(jid, newState: "on-hold")
+    assert_equal [false, "on-hold"], [record.delete, task(jid).dig("task", "currentState")]
   end
 
   def test_stats_count_each_status

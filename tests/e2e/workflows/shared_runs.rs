@@ -144,6 +144,7 @@ async fn nobody_keeps_a_team_from_canceling_its_run() {
     let ship = submitted(&mut client, "shipper", of_run("ship", "weekly")).await;
     let join = SubmitTaskRequest {
         after: vec![bill.uuid.clone()],
+        if_part_fails: IfPartFails::Run.into(),
         ..of_run("ship", "")
     };
     let join = submitted(&mut client, "shipper", join).await;

@@ -149,7 +149,8 @@ def test_call_that_is_rejected_or_matches_no_task_claims_nothing(api: Api, metho
     waiting = api.submit()
     with rejected(Code.FAILED_PRECONDITION):
         api.finish(method, replaced)
-    assert api.finish(method, current, current_state="packing").ListFields() == []
+    with rejected(Code.FAILED_PRECONDITION):
+        api.finish(method, current, current_state="packing")
     api.call("CancelTask", uuid=current.uuid)
     assert api.finish(method, current, key=api.queue).ListFields() == []
     assert api.get(waiting).attempt == 0

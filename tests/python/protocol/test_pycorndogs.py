@@ -99,7 +99,7 @@ def test_cancel(server):
     drive(server, script)
 
 
-def test_nothing_answers_without_a_task(server):
+def test_unknown_task_gets_an_empty_response_and_a_mismatch_an_error(server):
     async def script(stub):
         assert not (await stub.GetNextTask(pb.GetNextTaskRequest(queue="empty"))).HasField("task")
         lookup = pb.GetTaskStateByIDRequest(uuid=UNKNOWN, queue="q")
@@ -110,11 +110,12 @@ def test_nothing_answers_without_a_task(server):
             (stub.CompleteTask, pb.CompleteTaskRequest),
             (stub.CancelTask, pb.CancelTaskRequest),
         ]
-        wrong = [("other", task.current_state, task.uuid), ("q", "other", task.uuid), ("q", task.current_state, UNKNOWN)]
         for call, request in acts:
-            for queue, state, task_uuid in wrong:
-                answer = await call(request(uuid=task_uuid, queue=queue, current_state=state))
-                assert not answer.HasField("task"), (request, queue, state)
+            answer = await call(request(uuid=UNKNOWN, queue="q", current_state=task.current_state))
+            assert not answer.HasField("task"), request
+            for queue, state in ("other", task.current_state), ("q", "other"):
+                with pytest.raises(GRPCError, match='FAILED_PRECONDITION.*state "submitted" of queue "q"'):
+                    await call(request(uuid=task.uuid, queue=queue, current_state=state))
         found = (await stub.GetTaskStateByID(pb.GetTaskStateByIDRequest(uuid=task.uuid))).task
         assert found == task
 

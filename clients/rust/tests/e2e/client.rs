@@ -33,7 +33,7 @@ async fn a_typed_task_goes_in_and_comes_out() {
     let submitted = client
         .submit("mail", &mail())
         .priority(7)
-        .auto_target_state("dead")
+        .auto_target_state("submitted-working")
         .timeout(Duration::from_secs(60))
         .claim_timeout(Duration::from_secs(30))
         .metadata("from", "corn")
@@ -55,11 +55,11 @@ async fn a_typed_task_goes_in_and_comes_out() {
         ),
         (7, 0, 3)
     );
-    assert_eq!(submitted.timeout, Some(Duration::from_secs(60)));
+    assert_eq!(submitted.timeout, None, "a waiting task has no timeout");
     assert_eq!(submitted.claim_timeout, Some(Duration::from_secs(30)));
     assert_eq!(submitted.metadata["from"], "corn");
     assert_eq!(submitted.unique_key, "dog");
-    assert!(submitted.expires_at.unwrap() > submitted.submit_time);
+    assert_eq!(submitted.expires_at, None);
     assert_eq!(
         client.get(submitted.uuid).await.unwrap(),
         Some(submitted.clone())
@@ -86,6 +86,7 @@ async fn a_typed_task_goes_in_and_comes_out() {
         (taken.worker.as_str(), taken.timeout),
         ("me", Some(Duration::from_secs(9)))
     );
+    assert!(taken.expires_at.unwrap() > taken.submit_time);
     let longer = client
         .extend(&taken, Duration::from_secs(20))
         .await
