@@ -4,7 +4,10 @@
 //! `every_released_version` with `CORNDOGS_NEW_FORMAT=N`, the released binary in `CORNDOGS_BIN`, and the release's `clients`
 //! directory in `CORNDOGS_TEST_OLD_CLIENTS`. That needs a `python3` that has Celery, and the Ruby of `clients/ruby/install.sh`.
 //! Then delete from its JSON files the fields that were added after the release, because they contain only defaults.
+//! Finally, run `tests/formats/write_crashes.py`, and record the hashes as `formats/replays.rs` describes.
 
+mod replays;
+mod version_10;
 mod version_5;
 mod version_6;
 mod version_7;
@@ -57,11 +60,12 @@ fn copy_checkpoint(from: &Path, to: &Path) {
     fs::copy(from.join("redo.done"), to.join("redo.done")).unwrap();
 }
 
-fn corndogs(args: &[&str]) {
+fn corndogs(args: &[&str]) -> String {
     let output = Command::new(binary()).args(args).env_clear().output();
     let output = output.unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{args:?}: {stderr}");
+    String::from_utf8(output.stdout).unwrap()
 }
 
 /// All tasks except the many prefetched ones, with a placeholder for each intact large payload.
@@ -164,23 +168,44 @@ fn by_key() -> SubmitTaskRequest {
     }
 }
 
-/// Later programs may report more fields.
 fn assert_holds(found: &Value, wanted: &Value, at: &str) {
+    let differences = differences(found, wanted, at);
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+/// Later programs may report more fields.
+fn differences(found: &Value, wanted: &Value, at: &str) -> Vec<String> {
     match (found, wanted) {
-        (Value::Object(found), Value::Object(wanted)) => {
-            for (key, wanted) in wanted {
-                let found = found.get(key).unwrap_or(&Value::Null);
-                assert_holds(found, wanted, &format!("{at}.{key}"));
-            }
-        }
-        (Value::Array(found), Value::Array(wanted)) => {
-            assert_eq!(found.len(), wanted.len(), "{at}");
-            for (number, (found, wanted)) in found.iter().zip(wanted).enumerate() {
-                assert_holds(found, wanted, &format!("{at}[{number}]"));
-            }
-        }
-        _ => assert_eq!(found, wanted, "{at}"),
+        (Value::Object(_), Value::Object(wanted)) => wanted
+            .iter()
+            .flat_map(|(key, wanted)| differences(&found[key], wanted, &format!("{at}.{key}")))
+            .collect(),
+        (Value::Array(found), Value::Array(wanted)) if found.len() == wanted.len() => (0..found
+            .len())
+            .flat_map(|index| differences(&found[index], &wanted[index], &format!("{at}[{index}]")))
+            .collect(),
+        _ if found == wanted || is_new_representation(found, wanted, at) => Vec::new(),
+        _ => vec![format!("{at}: {found} instead of {wanted}")],
     }
+}
+
+/// Since 0.8.0, responses describe these stored values differently.
+fn is_new_representation(found: &Value, wanted: &Value, at: &str) -> bool {
+    let changes = [
+        (
+            ".join.if_part_fails",
+            json!(0),
+            json!(IfPartFails::Run as i32),
+        ),
+        (
+            ".result_missing",
+            json!(""),
+            json!("it was submitted without keep_result"),
+        ),
+    ];
+    changes
+        .iter()
+        .any(|(field, old, new)| at.ends_with(field) && (old, new) == (wanted, found))
 }
 
 /// A task with most fields set.
@@ -266,7 +291,7 @@ async fn fill(server: &Server) {
         name: "nightly".into(),
         cron: "0 3 * * *".into(),
         time_zone: "Europe/Berlin".into(),
-        paused: true,
+        paused: Some(true),
         task: Some(plain),
         ..Default::default()
     };
@@ -298,6 +323,19 @@ async fn fill_by_callers(server: &Server) {
     let key = "a-key".parse().unwrap();
     request.metadata_mut().insert("idempotency-key", key);
     client.submit_task(request).await.unwrap();
+}
+
+/// From version 10 on, a schedule stores its author.
+async fn fill_with_author(server: &Server) {
+    let schedule = PutScheduleRequest {
+        name: "authored".into(),
+        cron: "0 3 * * *".into(),
+        paused: Some(true),
+        task: Some(by_key()),
+        ..Default::default()
+    };
+    let mut schedules = server.api().await.schedules;
+    schedules.put_schedule(by("ops", schedule)).await.unwrap();
 }
 
 /// What exists from version 3 on: results, progress, tasks that expire, and one that stands behind another.
@@ -482,6 +520,7 @@ async fn fill_copy(server: &Server, prefix: &'static str) {
     fixture.fill().await;
     version_8::Fixture::new(server, prefix).await.fill().await;
     version_9::Fixture::new(server, prefix).await.fill().await;
+    version_10::Fixture::new(server, prefix).await.fill().await;
     fill_by_frameworks(server, prefix);
     // This takes over a minute, so the statistics also have a finished one.
     fixture.wait_for_incidents().await;
@@ -533,6 +572,7 @@ async fn write(format: &Path, version: u32) {
     let mut server = guarded.start().await;
     teams::version(&server, version).await;
     fill_by_callers(&server).await;
+    fill_with_author(&server).await;
     server.stop().await;
     let webhook = Webhook::new().await;
     let mut server = server.restart_with(webhook.apply_to(setup)).await;
@@ -585,10 +625,16 @@ fn newest_released_version() -> u32 {
 
 /// Creates a data directory for each way in which the state can be recovered.
 fn data_directories(format: &Path, home: &Path) -> Vec<PathBuf> {
-    let (kept, restored) = (home.join("kept"), home.join("restored"));
-    copy(&format.join("data"), &kept);
+    let restored = home.join("restored");
     restore(&format.join("backup"), &restored);
-    let mut directories = vec![kept, restored];
+    [stopped_directories(format, home), vec![restored]].concat()
+}
+
+/// Copies the stopped node's directory without its checkpoint, and if there is one, also with it.
+fn stopped_directories(format: &Path, home: &Path) -> Vec<PathBuf> {
+    let kept = home.join("kept");
+    copy(&format.join("data"), &kept);
+    let mut directories = vec![kept];
     if format.join("with-checkpoint").exists() {
         let migrated = home.join("migrated");
         copy(&format.join("data"), &migrated);
@@ -633,6 +679,10 @@ async fn assert_is_read(version: u32) {
             if version::RETURN_STATES.is_in(version) {
                 version_9::Fixture::new(&server, prefix).await.check().await;
             }
+            if version::STAGES.is_in(version) {
+                let fixture = version_10::Fixture::new(&server, prefix).await;
+                fixture.check().await;
+            }
         };
         tokio::join!(check("snapshot"), check("log"));
     }
@@ -663,6 +713,7 @@ version_tests! {
     7 files_of_version_7_are_read
     8 files_of_version_8_are_read
     9 files_of_version_9_are_read
+    10 files_of_version_10_are_read
 }
 
 #[tokio::test]
