@@ -260,10 +260,10 @@ class Schedules:
             name=name,
             cron=cron,
             time_zone=time_zone,
-            paused=paused,
             keep_pause=paused is None,
             missed=_MISSED[missed],
             task=submit,
+            **without_none(paused=paused),
         )
 
     async def get(self, name: str, *, ticks: int = 0) -> Schedule | None:
