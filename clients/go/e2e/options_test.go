@@ -169,7 +169,6 @@ func TestInPlaceWarnsAboutOptionsThatAServerTreatsDifferently(t *testing.T) {
 		"the effect of Replace": one(corndogs.Debounce("k", 0)),
 		"without Initial":       one(corndogs.Backoff{Cap: time.Hour}),
 		"Before has no effect":  one(corndogs.Before("0f8fad5b-d9cb-469f-a165-70867728950e")),
-		"negative MaxAttempts":  one(corndogs.MaxAttempts(-1)),
 		"not a valid uuid":      one(corndogs.UUID("charge-7")),
 		"an unknown task":       one(corndogs.After("0f8fad5b-d9cb-469f-a165-70867728950e")),
 		"ErrExists":             {double.With(number{1}, own), double.With(number{2}, own)},
@@ -183,6 +182,7 @@ func TestInPlaceWarnsAboutOptionsThatAServerTreatsDifferently(t *testing.T) {
 	}
 	must(corndogstest.InPlace(t, nil).SubmitMany(t.Context(), slices.Repeat(one(orderKey), 2)...))(t)
 	equal(t, log.count("would keep only one"), 1)
+	is(t, errorOf(corndogstest.InPlace(t, arithmetic).SubmitMany(t.Context(), one(corndogs.MaxAttempts(-2))...)), corndogs.ErrInvalid)
 }
 
 func TestBatchHandlerThatHandlesCancellationsWarns(t *testing.T) {

@@ -286,7 +286,7 @@ def test_the_log_lines_of_a_call_name_its_trace(start):
 
     async def script(client: Client):
         with pytest.raises(InvalidArgument):
-            await client.submit(Submit("mail", max_attempts=-1, metadata=SAMPLED))
+            await client.submit(Submit("mail\n", metadata=SAMPLED))
 
     drive(address(server), script)
     # The log is written beside the calls.

@@ -36,7 +36,7 @@ def test_audit_records_read_as_sentences(start, open_page):
         "paused the queue video",
         "saved the schedule nightly (0 3 * * *)",
         "set the queue mail: max in flight 7",
-        "tried to set the queue mail: max in flight -7; error: max_in_flight: must be from 0",
+        "tried to set the queue mail: max in flight -7; error: max_in_flight: must be from 1",
         f"canceled the task {some[0]}",
         f"completed the task {other[0]}",
         "canceled the run weekly",
