@@ -72,7 +72,7 @@ type scheduleRequest struct {
 	Cron      string          `json:"cron"`
 	TimeZone  string          `json:"timeZone,omitempty"`
 	Missed    Missed          `json:"missed,omitempty"`
-	Paused    *bool           `json:"paused,omitempty"`
+	Paused    bool            `json:"paused,omitempty"`
 	KeepPause bool            `json:"keepPause,omitempty"`
 	Task      json.RawMessage `json:"task,omitempty"`
 }
@@ -97,7 +97,7 @@ func (m *scheduleMessage) info() ScheduleInfo {
 	// Without a task, both stay empty.
 	_ = json.Unmarshal(m.Task, &task)
 	return ScheduleInfo{
-		Schedule: Schedule{m.Name, m.Cron, m.TimeZone, m.Missed}, Paused: m.Paused != nil && *m.Paused,
+		Schedule: Schedule{m.Name, m.Cron, m.TimeZone, m.Missed}, Paused: m.Paused,
 		Queue: task.Queue, Function: task.Metadata[functionKey], Owner: task.Metadata[ownerKey],
 		Next: m.NextTick.Time(), Last: m.LastTick.Time(), LastUUID: m.LastTaskUUID,
 		Submitted: int64(m.Submitted), Skipped: int64(m.Skipped),
@@ -197,7 +197,7 @@ func (c *Client) pauseSchedule(ctx context.Context, name string, paused bool) er
 	if err != nil || known == nil {
 		return orNoSchedule(err, name)
 	}
-	known.Paused = &paused
+	known.Paused = paused
 	_, err = c.putSchedule(ctx, known.scheduleRequest)
 	return err
 }

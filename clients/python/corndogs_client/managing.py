@@ -263,7 +263,7 @@ class Schedules:
             keep_pause=paused is None,
             missed=_MISSED[missed],
             task=submit,
-            **without_none(paused=paused),
+            paused=bool(paused),
         )
 
     async def get(self, name: str, *, ticks: int = 0) -> Schedule | None:

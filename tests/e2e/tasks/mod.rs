@@ -16,6 +16,7 @@ pub mod multi_queue_claims;
 pub mod not_before;
 pub mod original_suite;
 pub mod retries;
+mod safe_defaults;
 mod search;
 pub mod statuses;
 pub mod submit_each;

@@ -50,7 +50,7 @@ async fn a_schedule_is_kept_as_it_was_put() {
         name: "daily".into(),
         cron: "30 2 * * *".into(),
         time_zone: "Europe/Berlin".into(),
-        paused: None,
+        paused: false,
         missed: MissedTicks::All.into(),
         task: Some(SubmitTaskRequest {
             queue: "q".into(),
@@ -112,7 +112,7 @@ async fn ticks_come_by_themselves() {
     assert_each_tick_once(&drain_ticks(&mut api, "q").await);
     // A paused schedule has no next ticks.
     let paused = PutScheduleRequest {
-        paused: Some(true),
+        paused: true,
         ..every_second_schedule("s", "q", MissedTicks::Last)
     };
     let paused = put(&mut api, paused).await;

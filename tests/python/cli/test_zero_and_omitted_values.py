@@ -112,7 +112,7 @@ def test_redeclared_schedule_keeps_an_operators_pause(server: Server, sh: Settin
 
     assert not put()
     sh("schedule pause s")
-    assert put() and put(cron="@monthly") and put(declaredBy="command")
+    assert put(keepPause=True) and put(keepPause=True, cron="@monthly")
     assert sh("schedule set s --every 1h")["schedule"]["paused"]
     assert not sh("schedule resume s")["schedule"]["paused"]
     assert put(paused=True) and not put(paused=False)

@@ -17,7 +17,6 @@ RELEASED = Path(__file__).with_name("released.binpb")
 DELIBERATE_BREAKS = {
     ".corndogs.v1alpha1.BulkTarget.max_tasks: was `int64 maxTasks = 3`, is `optional int64 maxTasks = 3`",
     ".corndogs.v1alpha1.IfPartFails.IF_PART_FAILS_RUN: was `0`, is `3`",
-    ".corndogs.v1alpha1.PutScheduleRequest.paused: was `bool paused = 4`, is `optional bool paused = 4`",
     ".corndogs.v1alpha1.UpdateTaskRequest.priority: was `int64 priority = 8`, is `optional int64 priority = 8`",
 }
 

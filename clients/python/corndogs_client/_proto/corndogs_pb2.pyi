@@ -16,9 +16,10 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 class IfPartFails(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
-    IF_PART_FAILS_RUN: _ClassVar[IfPartFails]
+    IF_PART_FAILS_UNSPECIFIED: _ClassVar[IfPartFails]
     IF_PART_FAILS_WAIT: _ClassVar[IfPartFails]
     IF_PART_FAILS_CANCEL: _ClassVar[IfPartFails]
+    IF_PART_FAILS_RUN: _ClassVar[IfPartFails]
 
 class UniqueMode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -38,9 +39,10 @@ class HandlerState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     HANDLER_STATE_STARTING: _ClassVar[HandlerState]
     HANDLER_STATE_RUNNING: _ClassVar[HandlerState]
     HANDLER_STATE_ENDED: _ClassVar[HandlerState]
-IF_PART_FAILS_RUN: IfPartFails
+IF_PART_FAILS_UNSPECIFIED: IfPartFails
 IF_PART_FAILS_WAIT: IfPartFails
 IF_PART_FAILS_CANCEL: IfPartFails
+IF_PART_FAILS_RUN: IfPartFails
 UNIQUE_MODE_KEEP: UniqueMode
 UNIQUE_MODE_REPLACE: UniqueMode
 UNIQUE_MODE_DEBOUNCE: UniqueMode

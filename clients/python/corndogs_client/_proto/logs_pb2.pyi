@@ -68,10 +68,12 @@ class DeleteTaskLogsRequest(_message.Message):
     def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ...) -> None: ...
 
 class DeleteTaskLogsResponse(_message.Message):
-    __slots__ = ("deleted",)
+    __slots__ = ("deleted", "erased")
     DELETED_FIELD_NUMBER: _ClassVar[int]
+    ERASED_FIELD_NUMBER: _ClassVar[int]
     deleted: int
-    def __init__(self, deleted: _Optional[int] = ...) -> None: ...
+    erased: int
+    def __init__(self, deleted: _Optional[int] = ..., erased: _Optional[int] = ...) -> None: ...
 
 class TaskLogSegment(_message.Message):
     __slots__ = ("omitted_bytes", "text")

@@ -370,18 +370,20 @@ class DeadCause(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., cause: _Optional[str] = ..., tasks: _Optional[int] = ..., last_error: _Optional[str] = ..., last_time: _Optional[int] = ..., last_uuid: _Optional[str] = ...) -> None: ...
 
 class BulkTarget(_message.Message):
-    __slots__ = ("filter", "include_in_flight", "max_tasks", "page_token", "act")
+    __slots__ = ("filter", "include_in_flight", "max_tasks", "page_token", "act", "everything")
     FILTER_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
     MAX_TASKS_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     ACT_FIELD_NUMBER: _ClassVar[int]
+    EVERYTHING_FIELD_NUMBER: _ClassVar[int]
     filter: TaskFilter
     include_in_flight: bool
     max_tasks: int
     page_token: str
     act: Act
-    def __init__(self, filter: _Optional[_Union[TaskFilter, _Mapping]] = ..., include_in_flight: bool = ..., max_tasks: _Optional[int] = ..., page_token: _Optional[str] = ..., act: _Optional[_Union[Act, _Mapping]] = ...) -> None: ...
+    everything: bool
+    def __init__(self, filter: _Optional[_Union[TaskFilter, _Mapping]] = ..., include_in_flight: bool = ..., max_tasks: _Optional[int] = ..., page_token: _Optional[str] = ..., act: _Optional[_Union[Act, _Mapping]] = ..., everything: bool = ...) -> None: ...
 
 class Act(_message.Message):
     __slots__ = ("id", "about", "continues")

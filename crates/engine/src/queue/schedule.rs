@@ -16,6 +16,7 @@ use crate::proto::durable::{
     DeleteSchedule, PlanTick, PutSchedule, RunSchedule, Schedule, Submit, Tick,
 };
 use crate::store::reserved::SCHEDULES;
+use crate::store::rows::DEAD;
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -271,7 +272,7 @@ fn plan_submit(view: &impl View, now: Now, mut submit: Submit) -> Result<SubmitP
     }
     // A template from before version 11 has this flag for any target that its author named.
     if view.has(version::LEASE_ONLY_TIMEOUTS) {
-        submit.times_out_waiting &= submit.auto_target_state == crate::store::rows::DEAD;
+        submit.times_out_waiting &= submit.auto_target_state == DEAD;
     }
     match parse_uuid(&submit.uuid) {
         Ok(uuid) if lookup::find_by_uuid(view, uuid)?.is_some() => {

@@ -75,7 +75,8 @@ impl<'a, V: View> Forecast<'a, V> {
             Kind::Fail(fail) => drop(self.end_lease(&fail.target, None)?),
             Kind::Update(update) => {
                 let task = self.find(&update.target, "", "")?;
-                if let Some(task) = task.filter(|task| *task.current_state != *update.new_state) {
+                let is_move = |task: &Arc<Task>| *task.current_state != *update.new_state;
+                if let Some(task) = task.filter(|task| !update.keeps_state && is_move(task)) {
                     self.end_lease(&update.target, Some(&update.new_state))?;
                     self.admit(&task, &update.new_state)?;
                 }

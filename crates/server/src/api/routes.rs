@@ -345,7 +345,7 @@ calls! {
         // A schedule keeps submitting after its author has left, so the submit role is not sufficient.
         PutSchedule: run_audited(setting_changes::put_schedule),
             PutScheduleRequest: |_, needs| needs.require(OPERATE, RoleScope::AllQueues),
-            audit: |r, _| Some(format!("{}: {}{}", r.name, r.cron, if r.paused() { ", paused" } else { "" }));
+            audit: |r, _| Some(format!("{}: {}{}", r.name, r.cron, if r.paused { ", paused" } else { "" }));
         GetSchedule: run_read(schedules::get),
             GetScheduleRequest: |_, needs| needs.require(MONITOR, RoleScope::AllQueues);
         CheckSchedule: run_read(schedules::check),

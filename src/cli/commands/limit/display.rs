@@ -3,6 +3,7 @@
 use corndogs_clock::durations;
 use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::timestamp::{format_relative, format_timestamp};
+use corndogs_engine::store::rows::group_key::for_display;
 
 use crate::cli::output::table::{format_table, header_row};
 use crate::cli::output::text_format::format_units;
@@ -236,7 +237,7 @@ fn usage_row(taken: &LimitUse) -> Vec<String> {
     }
     let whose = match taken.key.as_str() {
         "" => "all".to_owned(),
-        key => escape_control(key),
+        key => escape_control(&for_display(key)),
     };
     let amount = match taken.amount {
         0 => "no limit".to_owned(),
@@ -304,6 +305,10 @@ fn format_pause(taken: &LimitUse) -> String {
 pub fn format_limit_key(taken: &LimitUse) -> String {
     match taken.key.as_str() {
         "" => format!("`{}`", escape_name(&taken.limit)),
-        key => format!("`{}` of {}", escape_name(&taken.limit), escape_control(key)),
+        key => format!(
+            "`{}` of {}",
+            escape_name(&taken.limit),
+            escape_control(&for_display(key))
+        ),
     }
 }

@@ -5,6 +5,7 @@ use corndogs_clock::durations;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_control;
 use corndogs_console::timestamp::format_timestamp;
+use corndogs_engine::store::rows::group_key::for_display;
 use corndogs_server::api::monitoring::archive_status::format_bytes;
 use serde::Serialize;
 
@@ -188,7 +189,7 @@ fn format_groups(groups: &[GroupFigures]) -> String {
             group.delayed,
         ];
         let counts = counts.iter().map(i64::to_string);
-        [escape_control(&group.group)]
+        [escape_control(&for_display(&group.group))]
             .into_iter()
             .chain(counts)
             .collect()

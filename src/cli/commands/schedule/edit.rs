@@ -91,7 +91,7 @@ impl ScheduleFlags {
             name: self.name,
             cron: self.cron.or(self.every).unwrap_or_default(),
             time_zone: self.time_zone,
-            paused: self.paused.then_some(true),
+            paused: self.paused,
             missed: missed.into(),
             task: Some(task),
             keep_pause: true,
@@ -279,7 +279,7 @@ async fn set_paused(
     paused: bool,
 ) -> Result<CommandOutput, CommandError> {
     modify(client, name, |old| {
-        old.paused = Some(paused);
+        old.paused = paused;
         Ok(())
     })
     .await
@@ -300,7 +300,7 @@ async fn modify(
         name: schedule.name,
         cron: schedule.cron,
         time_zone: schedule.time_zone,
-        paused: Some(schedule.paused),
+        paused: schedule.paused,
         missed: schedule.missed,
         task: schedule.task,
         keep_pause: false,

@@ -70,7 +70,7 @@ impl ScheduleTable {
             name: request.name,
             cron: request.cron,
             time_zone: request.time_zone,
-            paused: request.paused.unwrap_or(false),
+            paused: request.paused,
             missed: request.missed,
             task: Some(task),
             ..Schedule::default()

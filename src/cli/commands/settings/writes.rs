@@ -185,9 +185,7 @@ async fn put_schedule(
         // An operator may have paused it since the plan was made.
         new.keep_pause |= !old.is_paused_by_file;
         // Earlier cluster versions ignore `keep_pause`.
-        if old.paused && !version::SCHEDULE_CHANGES.is_in(cluster_version) {
-            new.paused = Some(true);
-        }
+        new.paused |= old.paused && !version::SCHEDULE_CHANGES.is_in(cluster_version);
     }
     let call = client.mutate(new, ScheduleService::put_schedule);
     call.await.map(drop)
@@ -198,7 +196,7 @@ pub fn to_request(schedule: Schedule) -> PutScheduleRequest {
         name: schedule.name,
         cron: schedule.cron,
         time_zone: schedule.time_zone,
-        paused: Some(schedule.paused),
+        paused: schedule.paused,
         missed: schedule.missed,
         task: schedule.task,
         keep_pause: true,

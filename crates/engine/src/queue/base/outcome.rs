@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::proto::durable::{QueueSettings, Run};
-use crate::store::rows::{Deadline, Name, StepValue, Task, answered};
+use crate::store::rows::{Deadline, Name, StepValue, Task, answered, group_key};
 
 /// A live or archived task in a response. Archived tasks never time out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -679,6 +679,6 @@ impl Rejection {
 fn format_key_suffix(key: &str) -> String {
     match key {
         "" => String::new(),
-        key => format!(" for {key:?}"),
+        key => format!(" for {:?}", group_key::for_display(key)),
     }
 }

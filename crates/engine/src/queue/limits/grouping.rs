@@ -94,6 +94,21 @@ pub(crate) fn reassign_group(view: &impl View, task: &Task) -> Option<Task> {
     })
 }
 
+/// Whether a queue's tasks must be regrouped before one of its own limits with this many keys can count all of them.
+pub(super) fn needs_padding(view: &impl View, queue: &str, depth: usize) -> bool {
+    let controls = view.controls();
+    let is_preparing = controls
+        .limits()
+        .for_queue(queue)
+        .any(|it| !it.is_enforced());
+    let padded = if is_preparing {
+        0
+    } else {
+        controls.padded_depth(queue)
+    };
+    depth > padded && view.has(version::SHARED_MISSING_KEYS)
+}
+
 /// Returns the group of a task with these fields, and whether the queue's `order_by` applies to the task.
 pub(crate) fn compute_group(view: &impl View, queue: &str, extras: &Extras) -> (Name, bool) {
     let run = match view.has(version::GROUPS_BY_RUN) {
@@ -110,10 +125,7 @@ pub(crate) fn compute_group(view: &impl View, queue: &str, extras: &Extras) -> (
     let order = control.map_or(0, |control| control.settings.order_by.len());
     let is_in_order = order > 0 && group_key::depth(&name) >= order;
     if view.has(version::SHARED_MISSING_KEYS) {
-        let limits = view.controls().limits().for_queue(queue);
-        let own_limits = limits.filter(|limit| !limit.kept.queues.is_empty());
-        let depth = own_limits.map(|limit| limit.depth()).max();
-        group_key::pad(&mut name, depth.unwrap_or(0));
+        group_key::pad(&mut name, view.controls().padded_depth(queue));
     }
     if let Some(function) = extras.function()
         && !is_in_order

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::grouping::needs_padding;
 use crate::proto::durable::{self, Regrouping, SetLimit};
 use crate::queue::base::document;
 use crate::queue::base::step::{Step, reject};
@@ -81,9 +82,10 @@ pub(super) fn is_within(view: &impl View, limit: &Limit, authorized: &[String]) 
 fn regroup_added_queues(view: &impl View, known: &Limit, after: &durable::Limit) -> Vec<Change> {
     let controls = view.controls();
     let added = after.queues.iter().filter(|queue| {
-        !known.covers(queue)
-            && view.counts().queue(queue).is_some()
-            && known.depth() > controls.grouped_depth(queue)
+        let lacks_keys = !known.covers(queue) && known.depth() > controls.grouped_depth(queue);
+        let is_added = !known.kept.queues.contains(queue);
+        view.counts().queue(queue).is_some()
+            && (lacks_keys || is_added && needs_padding(view, queue, known.depth()))
     });
     let changes = added.map(|queue| {
         let mut settings = controls.get(queue).cloned().unwrap_or_default().settings;
@@ -217,8 +219,11 @@ fn create_limit(view: &impl View, set: SetLimit) -> Result<(Name, durable::Limit
     }
     let named = Limit::new(Name::default(), after);
     let mut queues = view.counts().queues().iter().map(|(queue, _)| queue);
-    let must_sort =
-        queues.any(|queue| named.covers(queue) && named.depth() > controls.grouped_depth(queue));
+    let must_sort = queues.any(|queue| {
+        let is_own = named.kept.queues.iter().any(|name| **name == **queue);
+        named.covers(queue) && named.depth() > controls.grouped_depth(queue)
+            || is_own && needs_padding(view, queue, named.depth())
+    });
     let mut after = named.kept;
     after.preparing = must_sort.then(Regrouping::default);
     Ok((name, after))

@@ -93,7 +93,11 @@ fn check_grouping(
             });
         }
     }
-    if after.group_by != before.group_by || after.order_by != before.order_by {
+    let limits_groups = before.max_in_flight_per_group == 0
+        && after.max_in_flight_per_group > 0
+        && !after.group_by.is_empty()
+        && super::grouping::needs_padding(view, queue, 1);
+    if after.group_by != before.group_by || after.order_by != before.order_by || limits_groups {
         // Starts from the first task, even if the tasks are still being moved after an earlier change.
         let has_tasks = view.counts().queue(queue).is_some();
         after.regrouping = has_tasks.then(Regrouping::default);

@@ -78,7 +78,7 @@ pub(crate) fn expire(view: &impl View, now: Now, before: Arc<Task>) -> Change {
 fn postpone_if_delayed(view: &impl View, now: Now, before: &Task) -> Option<Task> {
     let awaits_not_before = before.delay_reason().is_some() && before.attempt == 0;
     if !awaits_not_before
-        || is_past_wall_deadline(before, now)
+        || before.is_past_wall_deadline(now)
         || !view.has(version::DEADLINES_FOLLOW_DELAYS)
     {
         return None;
@@ -92,17 +92,4 @@ fn postpone_if_delayed(view: &impl View, now: Now, before: &Task) -> Option<Task
         }
     });
     Some(after)
-}
-
-/// Whether a task has missed its start deadline. If very many tasks expire at the same time, some remain live until
-/// later log entries archive them.
-pub(crate) fn is_expired(task: &Task, now: Now) -> bool {
-    task.start_deadline()
-        .is_some_and(|deadline| deadline.at_ns <= now.steady_ns)
-        || is_past_wall_deadline(task, now)
-}
-
-fn is_past_wall_deadline(task: &Task, now: Now) -> bool {
-    task.wall_deadline()
-        .is_some_and(|deadline| deadline.at_ns <= now.wall_ns)
 }

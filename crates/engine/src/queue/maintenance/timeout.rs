@@ -119,14 +119,13 @@ fn timeout_changes(
 ) -> Vec<Change> {
     if before.reports_handler() {
         let change = expiry::expire(view, now, before);
-        let end =
-            change
-                .live_rows()
-                .1
-                .and_then(|after| match start_deadline::is_expired(after, now) {
-                    true => Some(start_deadline::expire(view, now, after.clone())),
-                    false => late_cancellation::cancel_after_expiry(view, after),
-                });
+        let end = change
+            .live_rows()
+            .1
+            .and_then(|after| match after.is_expired(now) {
+                true => Some(start_deadline::expire(view, now, after.clone())),
+                false => late_cancellation::cancel_after_expiry(view, after),
+            });
         return [change].into_iter().chain(end).collect();
     }
     // The wall time may reach `not_before` later than the steady time predicted: a task that is still delayed times

@@ -177,7 +177,7 @@ pub(crate) fn find_for(
             for (_, uuid) in entries(class, class + 1, MAX_EXAMINED)? {
                 let task = lookup::load_indexed(view, "timers", uuid)?;
                 if *task.current_state == *state
-                    && !crate::queue::maintenance::start_deadline::is_expired(&task, now)
+                    && !task.is_expired(now)
                     && view.controls().function_pause(&task).is_none()
                     && limit_capacity::admits_early(view, &task, now.steady_ns)?
                     && super::skipped::admits(view, claim, &task)?

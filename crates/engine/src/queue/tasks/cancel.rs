@@ -2,11 +2,11 @@
 
 use crate::proto::durable::{Cancel, Target};
 use crate::queue::base::filter::matches_name;
+use crate::queue::base::interned_names;
 use crate::queue::base::lookup::{
     Lookup, find_already_ended, find_target, is_authorized, parse_target,
 };
 use crate::queue::base::step::{Step, reject};
-use crate::queue::base::{fencing, interned_names};
 use crate::queue::handlers::holds;
 use crate::queue::rules::cancellation::{self, CancelOptions};
 use crate::queue::{Outcome, Rejection, TaskRow};
@@ -14,7 +14,7 @@ use crate::store::{Change, StoreError, View};
 
 pub(crate) fn step(view: &impl View, cancel: Cancel) -> Result<Step, StoreError> {
     let target = cancel.target.as_ref();
-    let before = match fencing::admit_outcome(view, target, find_target(view, target)?) {
+    let before = match find_target(view, target)? {
         Lookup::Live(task) => task,
         Lookup::Nothing => return cancel_finished(view, &cancel),
         Lookup::Refused(Rejection::Mismatch { .. }) if names_stage(view, target)? => {

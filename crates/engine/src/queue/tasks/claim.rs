@@ -12,7 +12,6 @@ use crate::queue::base::step::Step;
 use crate::queue::limits::fair_queues::{self, Selection};
 use crate::queue::limits::queue_weights::QueueWeights;
 use crate::queue::limits::{consumption, queue_limits, stage_order};
-use crate::queue::maintenance::start_deadline;
 use crate::queue::rules::{declined, return_state, skipped, stage, suspects, transition};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{CachedHash, Name, Task};
@@ -130,7 +129,7 @@ pub(crate) fn next_claimable_in(
         return Ok(None);
     }
     let first = view.first_ready(queue, state)?;
-    let first = first.filter(|task| !start_deadline::is_expired(task, now));
+    let first = first.filter(|task| !task.is_expired(now));
     Ok(match first {
         Some(task) if queue_limits::keyless_capacity(view, &task, now)?.is_available() => {
             Some(task)

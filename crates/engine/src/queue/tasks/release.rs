@@ -31,7 +31,7 @@ pub(crate) fn step(view: &impl View, now: Now, release: Release) -> Result<Step,
         return Ok((Outcome::Task(None), Vec::new()));
     }
     let after = to_waiting(view, now, &before, &release);
-    let is_expired = start_deadline::is_expired(&after, now);
+    let is_expired = after.is_expired(now);
     if release.cause() != ReleaseCause::Unfinished && !is_expired {
         return decline_task(view, now, before, after, &release);
     }

@@ -194,12 +194,14 @@ impl Model {
                     row.held_since = 0;
                 }
                 row.updated = self.clock;
-                let is_moved = row.state != before.state && row.is_for_workers();
+                let is_retargeted = self.version >= 11 && row.target != before.target;
+                let is_moved =
+                    (row.state != before.state || is_retargeted) && !self.times_out_waiting(&row);
                 if !row.is_held() && (before.is_held() || is_moved) {
                     row.timeout = 0;
                 }
                 if let Some(timeout) = &change.timeout_s {
-                    let waits = !row.is_held() && row.is_for_workers();
+                    let waits = !row.is_held() && !self.times_out_waiting(&row);
                     row.timeout = if waits { 0 } else { timeout.value.max(0) };
                     if timeout.value > 0 {
                         row.given = timeout.value;

@@ -2,6 +2,8 @@
 //!
 //! It shares only the messages with the state machine, so both agree on a mistake only if both make the same one.
 
+mod fencing;
+
 use std::collections::BTreeMap;
 
 use prost::Message;
@@ -98,6 +100,8 @@ pub struct Model {
     pub timed_out: u64,
     pub happened: Vec<RecordedEvent>,
     pub failed: u64,
+    /// The attempt, state and payload of each task's last move by a worker.
+    pub moves: BTreeMap<Uuid, (i64, String, Vec<u8>)>,
     pub schedules: BTreeMap<String, Schedule>,
     pub limits: BTreeMap<String, Limits>,
     /// Retained results: the task, the expiry time on the steady clock, and the result.
@@ -123,8 +127,10 @@ impl Model {
             // If the offset between the clocks has changed since the task began to wait, its timeout starts now.
             if !row.delayed && row.not_before - row.timed_from[1] != apart {
                 let planned = std::mem::replace(&mut row.timed_from, [self.clock, self.steady]);
-                if self.version >= 4 {
-                    row.start_later(planned);
+                match self.version {
+                    ..4 => {}
+                    4..11 => row.start_later(planned),
+                    11.. => row.start_later(row.timed_from),
                 }
             }
         }
@@ -213,13 +219,7 @@ impl Model {
             Kind::Claim(claim) => self.claim(claim),
             Kind::Update(update) => self.update(update),
             Kind::Complete(complete) => self.complete(complete),
-            Kind::Cancel(cancel) => match self.find(cancel.target.as_ref()) {
-                Ok(Some(at)) => ModelResponse::Task(Some(self.archive(at, "canceled"))),
-                Ok(None) => {
-                    ModelResponse::Task(self.ended_before(cancel.target.as_ref(), "canceled"))
-                }
-                Err(refused) => refused,
-            },
+            Kind::Cancel(cancel) => self.cancel(cancel.target.as_ref()),
             Kind::BeginStep(_)
             | Kind::SendMessage(_)
             | Kind::SaveStep(_)
@@ -605,14 +605,27 @@ impl Model {
             return Ok(None);
         };
         let row = &self.tasks[at].row;
+        let mismatch = match self.version >= 11 {
+            true => Err(ModelResponse::Mismatch(
+                uuid,
+                row.queue.clone(),
+                row.state.clone(),
+            )),
+            false => Ok(None),
+        };
         if !target.queue.is_empty() && row.queue != target.queue {
-            return Ok(None);
+            return mismatch;
         }
         if target.attempt > 0 && target.attempt != row.attempt {
             return Err(ModelResponse::Stale(uuid, row.attempt, row.worker.clone()));
         }
-        let is_there = target.current_state.is_empty() || row.state == target.current_state;
-        Ok(is_there.then_some(at))
+        if target.current_state.is_empty() || row.state == target.current_state {
+            return Ok(Some(at));
+        }
+        match self.tasks[at].last_working_state() == Some(&target.current_state) {
+            true => Ok(None),
+            false => mismatch,
+        }
     }
 
     /// The archived task, if the target's attempt ended it in that state.
@@ -628,10 +641,10 @@ impl Model {
     }
 
     pub fn update(&mut self, update: &Update) -> ModelResponse {
-        let at = match self.find(update.target.as_ref()) {
+        let at = match self.find_for_update(update) {
             Ok(Some(at)) => at,
             Ok(None) => return ModelResponse::Task(None),
-            Err(refused) => return refused,
+            Err(response) => return response,
         };
         let before = self.tasks[at].row.clone();
         let mut row = before.clone();
@@ -660,6 +673,7 @@ impl Model {
             return ModelResponse::KeyTaken(row.uuid, row.lost_key, holder);
         }
         self.tasks[at].row = row;
+        self.note_move(at, update);
         self.note_held(at, "updated", &before);
         ModelResponse::Task(Some(self.tasks[at].row.clone()))
     }
@@ -672,9 +686,13 @@ impl Model {
         };
         let before = self.tasks[at].row.clone();
         let target = extend.target.as_ref().unwrap();
+        if self.version >= 11 && target.attempt > 0 && !before.is_held() {
+            return ModelResponse::LeaseEnded(before.uuid, before.attempt);
+        }
+        let may_expire = self.times_out_waiting(&before);
         let is_workers = target.attempt > 0 || target.current_state.is_empty();
         let is_late = self.version >= 9 && before.attempt > 0 && is_workers;
-        let has_no_timer = !before.is_held() && before.timeout == 0 && !before.is_for_workers();
+        let has_no_timer = !before.is_held() && before.timeout == 0 && may_expire;
         if is_late && has_no_timer && target.attempt == 0 && extend.timeout_s > 0 {
             return ModelResponse::Late(before.uuid, before.target);
         }
@@ -683,7 +701,7 @@ impl Model {
         if extend.timeout_s < 0 {
             row.timeout = 0;
         } else if extend.timeout_s > 0
-            && (row.is_held() || row.timeout > 0 || !row.is_for_workers() && !is_late)
+            && (row.is_held() || row.timeout > 0 || may_expire && !is_late)
         {
             row.timeout = extend.timeout_s;
         }
@@ -724,7 +742,7 @@ impl Model {
     }
 
     pub fn complete(&mut self, complete: &Complete) -> ModelResponse {
-        let at = match self.find(complete.target.as_ref()) {
+        let at = match self.find_for_outcome(complete.target.as_ref()) {
             Ok(Some(at)) => at,
             Ok(None) => {
                 let row = self.ended_before(complete.target.as_ref(), "completed");
@@ -972,6 +990,7 @@ impl Model {
             return ModelResponse::Task(None);
         };
         submit.uuid = uuid.to_vec().into();
+        submit.times_out_waiting &= self.version < 11 || submit.auto_target_state == "dead";
         for (key, value) in [("corndogs.schedule", name), ("corndogs.tick", time)] {
             submit.metadata.insert(key.into(), value.into());
         }

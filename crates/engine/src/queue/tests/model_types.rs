@@ -79,6 +79,8 @@ pub enum ModelResponse {
     Stale(Uuid, i64, String),
     /// A late checkpoint, and its state.
     Late(Uuid, String),
+    Mismatch(Uuid, String, String),
+    LeaseEnded(Uuid, i64),
     Taken(Uuid),
     KeyTaken(Uuid, String, Uuid),
     Ripened(u64, bool),
@@ -369,6 +371,10 @@ impl From<&Rejection> for ModelResponse {
             Rejection::LateCheckpoint { uuid, state } => {
                 ModelResponse::Late(*uuid, state.to_string())
             }
+            Rejection::Mismatch { uuid, queue, state } => {
+                ModelResponse::Mismatch(*uuid, queue.to_string(), state.to_string())
+            }
+            Rejection::LeaseEnded { uuid, attempt } => ModelResponse::LeaseEnded(*uuid, *attempt),
             Rejection::UuidTaken { uuid } => ModelResponse::Taken(*uuid),
             Rejection::KeyTaken {
                 uuid,
@@ -395,7 +401,6 @@ impl From<&Rejection> for ModelResponse {
             | Rejection::OtherLimit { .. }
             | Rejection::KeysCross { .. }
             | Rejection::OtherKey { .. }
-            | Rejection::LeaseEnded { .. }
             | Rejection::TooManySteps { .. }
             | Rejection::StepsTooLarge { .. }
             | Rejection::AcceptsNoSignal { .. }

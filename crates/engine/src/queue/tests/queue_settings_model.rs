@@ -19,6 +19,8 @@ pub struct Limits {
     pub waiting: u64,
     group_by: String,
     per_group: u64,
+    /// Whether tasks without the key share a group.
+    is_padded: bool,
     /// The last task scanned, while tasks are being regrouped.
     regrouping: Option<Uuid>,
     timeout: i64,
@@ -38,7 +40,12 @@ impl Model {
             limits.group_by = group_by;
             limits.regrouping = has_tasks.then(Uuid::nil);
         }
+        let was_padded = limits.is_padded;
         limits.per_group = set.max_in_flight_per_group.unwrap_or(limits.per_group);
+        limits.is_padded = self.version >= 11 && limits.limits_groups();
+        if limits.is_padded && !was_padded {
+            limits.regrouping = has_tasks.then(Uuid::nil);
+        }
         limits.paused = set.is_paused.unwrap_or(limits.paused);
         limits.in_flight = set.max_in_flight.unwrap_or(limits.in_flight);
         limits.waiting = set.max_waiting.unwrap_or(limits.waiting);
@@ -189,10 +196,10 @@ impl Limits {
 
     fn group_in(&self, metadata: &BTreeMap<String, String>) -> String {
         let value = metadata.get(&self.group_by);
-        value
-            .filter(|_| !self.group_by.is_empty())
-            .cloned()
-            .unwrap_or_default()
+        let value = value.filter(|_| !self.group_by.is_empty());
+        let mut group = value.cloned().unwrap_or_default();
+        crate::store::rows::group_key::pad(&mut group, self.is_padded.into());
+        group
     }
 
     /// A token bucket that refills at a constant rate, and is full before the first claim.

@@ -161,6 +161,8 @@ pub fn draft() -> impl Strategy<Value = SubmitSpec> {
             max_attempts: later.1,
             is_default_timeout: later.5[0],
             times_out_waiting: later.5[1],
+            // `joins` models the other policies.
+            if_part_fails: crate::proto::durable::IfPartFails::Run.into(),
             unique_key: later.2.into(),
             metadata: metadata.collect(),
             backoff: later.4,

@@ -55,6 +55,7 @@ fn a_task_goes_through_all_conditions() {
         },
         Submit {
             after: vec![bytes_of(uuid_of("first"))],
+            if_part_fails: crate::proto::durable::IfPartFails::Run.into(),
             ..submit("join")
         },
         Submit {

@@ -233,7 +233,7 @@ impl Model {
         if self.version >= 7 && !release.has_begun {
             self.happened.last_mut().unwrap().what = Event::Unstarted;
         }
-        if start_by.is_some_and(|start_by| start_by[1] <= self.steady) {
+        if start_by.is_some_and(|start_by| self.has_passed(start_by)) {
             return ModelResponse::Task(Some(self.archive(at, "expired")));
         }
         ModelResponse::Task(Some(self.tasks[at].row.clone()))
@@ -257,12 +257,12 @@ impl Model {
             let may_start = entry.archived.is_none() && !entry.row.is_held_back();
             let may_start = may_start && entry.row.attempt == entry.row.unstarted;
             let start_by = entry.row.start_by.filter(|_| may_start);
-            let Some([wall, _]) = start_by.filter(|start_by| start_by[1] <= self.steady) else {
+            let Some([wall, _]) = start_by.filter(|start_by| self.has_passed(*start_by)) else {
                 continue;
             };
             let waits_longer =
                 entry.row.delayed && entry.row.behind.is_none() && entry.row.attempt == 0;
-            match waits_longer && self.version >= 4 {
+            match waits_longer && self.version >= 4 && (self.version < 11 || wall > self.clock) {
                 true => {
                     let steady = self.steady + (wall - self.clock).max(1);
                     self.tasks[at].row.start_by = Some([wall, steady]);
@@ -272,6 +272,10 @@ impl Model {
                 }
             }
         }
+    }
+
+    fn has_passed(&self, [wall, steady]: [i64; 2]) -> bool {
+        steady <= self.steady || self.version >= 11 && wall <= self.clock
     }
 
     /// The deadline for starting a new task.

@@ -194,6 +194,14 @@ impl Controls {
         paths.max_by_key(|path| path.len()).unwrap_or_default()
     }
 
+    /// The number of keys that the queue's own limits require. Tasks that lack them get placeholders.
+    pub fn padded_depth(&self, queue: &str) -> usize {
+        let limits = self.limits.for_queue(queue);
+        let own = limits.filter(|limit| !limit.kept.queues.is_empty());
+        let per_group = usize::from(self.group_limit(queue) < u64::MAX);
+        own.map(|limit| limit.depth()).fold(per_group, usize::max)
+    }
+
     /// The key lists of a queue's limits, grouping and ordering.
     pub fn key_lists(&self, queue: &str) -> impl Iterator<Item = &[String]> {
         let limits = self.limits.for_queue(queue).map(|limit| &*limit.kept.by);

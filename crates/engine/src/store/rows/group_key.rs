@@ -150,6 +150,11 @@ pub fn to_text(key: &str) -> String {
     values.collect::<Vec<_>>().join("/")
 }
 
+/// Removes the invisible prefix of placeholders from a key in the client syntax.
+pub fn for_display(text: &str) -> String {
+    text.replace(MISSING_VALUE, &MISSING_VALUE[DIGEST_PREFIX.len_utf8()..])
+}
+
 /// Parses a key from the client syntax.
 pub fn from_text(text: &str) -> Name {
     let plain = |value: &str| {

@@ -222,7 +222,7 @@ impl Task {
     }
 
     /// The start deadline in wall time; `None` for a task from before cluster version 11.
-    pub fn wall_deadline(&self) -> Option<Deadline> {
+    fn wall_deadline(&self) -> Option<Deadline> {
         let start_by = self
             .extras
             .start_by
@@ -231,6 +231,19 @@ impl Task {
             at_ns: start_by.wall_ns,
             ..self.start_deadline()?
         })
+    }
+
+    /// Whether the task has missed its start deadline. If very many tasks expire at the same time, some remain live until
+    /// later log entries archive them.
+    pub fn is_expired(&self, now: Now) -> bool {
+        let is_due = |deadline: Deadline| deadline.at_ns <= now.steady_ns;
+        self.start_deadline().is_some_and(is_due) || self.is_past_wall_deadline(now)
+    }
+
+    /// Whether it has missed that deadline by the wall time.
+    pub fn is_past_wall_deadline(&self, now: Now) -> bool {
+        self.wall_deadline()
+            .is_some_and(|deadline| deadline.at_ns <= now.wall_ns)
     }
 
     /// The task's entries in the index of timers.

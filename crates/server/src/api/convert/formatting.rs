@@ -92,7 +92,7 @@ pub fn escape_bidi(text: &str) -> String {
 pub fn format_limit_key(key: &str) -> String {
     match key {
         "" => String::new(),
-        key => format!(" for {}", group_key::to_text(key)),
+        key => format!(" for {}", group_key::for_display(&group_key::to_text(key))),
     }
 }
 

@@ -403,7 +403,7 @@ fn describe_limits(queue: &QueueSummary) -> String {
 
 fn visible_key(blocking: &BlockingLimit, may_read: bool) -> String {
     match may_read || !redaction::hides_keys(&blocking.limit) {
-        true => group_key::to_text(&blocking.key),
+        true => group_key::for_display(&group_key::to_text(&blocking.key)),
         false => String::new(),
     }
 }

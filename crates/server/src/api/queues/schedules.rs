@@ -76,7 +76,7 @@ async fn parse_schedule(
         let why = "must be application, command, file or unchanged";
         return Err(invalid_argument("declared_by", why));
     }
-    let (missed, is_paused) = (request.missed(), request.paused());
+    let missed = request.missed();
     let task = parse_template(&backend.translator, request.task.unwrap_or_default())?;
     validate_required_name("name", &request.name)?;
     validate::name("time_zone", &request.time_zone)?;
@@ -104,11 +104,11 @@ async fn parse_schedule(
         }
     };
     Ok(durable::Schedule {
-        next_ns: if is_paused { 0 } else { next_ns },
+        next_ns: if request.paused { 0 } else { next_ns },
         era: reading.era,
         cron,
         time_zone: request.time_zone,
-        is_paused,
+        is_paused: request.paused,
         missed: missed.into(),
         task: Some(task),
         declared_by: request.declared_by,
@@ -306,13 +306,9 @@ pub async fn put(
     mut request: PutScheduleRequest,
     mut terms: CommandContext,
 ) -> Result<(PutScheduleResponse, i64), Status> {
-    // A file and an edit state the whole schedule, including its pause.
-    if request.paused.is_none() && ![FILE, UNCHANGED].contains(&&*request.declared_by) {
-        request.keep_pause = true;
-        // Without a source, the state machine would take a repeated declaration of a paused schedule for a resume.
-        if request.declared_by.is_empty() {
-            APPLICATION.clone_into(&mut request.declared_by);
-        }
+    // Without a source, the state machine would take a repeated declaration of a paused schedule for a resume.
+    if request.keep_pause && request.declared_by.is_empty() {
+        APPLICATION.clone_into(&mut request.declared_by);
     }
     let (name, keeps_pause) = (request.name.clone(), request.keep_pause);
     let author = terms

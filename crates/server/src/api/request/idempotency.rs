@@ -119,7 +119,6 @@ fn normalize<R: IdempotentRequest>(request: &R) -> R {
         fail.error_details = None;
     } else if let Some(put) = any.downcast_mut::<PutScheduleRequest>() {
         (put.keep_pause, put.declared_by) = (false, String::new());
-        put.paused.take_if(|paused| !*paused);
     } else if let Some(finish) = any.downcast_mut::<FinishAttemptRequest>() {
         clear_volatile_fields(&mut finish.tasks);
     } else if let Some(send) = any.downcast_mut::<SendMessageRequest>() {

@@ -25,6 +25,7 @@ struct Attempt {
 
 #[derive(Default)]
 pub struct Oracle {
+    version: u32,
     attempts: Vec<Attempt>,
     held: BTreeMap<Uuid, usize>,
     /// By limit number: the command that created the limit, and the one since which it is enforced.
@@ -43,6 +44,7 @@ impl Oracle {
     /// Records the attempts that a command ended, the current limits, and the new claims, which must have had capacity.
     pub fn follow(&mut self, store: &MemoryStore, claimed: &[Arc<Task>]) {
         let (now_ns, command) = (store.header().now.steady_ns, store.header().position.index);
+        self.version = store.header().version;
         let held: Vec<(Uuid, usize)> = self.held.iter().map(|(uuid, at)| (*uuid, *at)).collect();
         for (uuid, at) in held {
             let is_it = |task: &Arc<Task>| task.attempt == self.attempts[at].task.attempt;
@@ -98,7 +100,9 @@ impl Oracle {
         let back_ns = |at_ns: i64| at_ns + per_ns + late_ns;
         let mut taken = 0;
         for attempt in &self.attempts {
-            if attempt.is_unstarted || key_of(limit, &attempt.task).as_deref() != Some(key) {
+            if attempt.is_unstarted
+                || key_of(self.version, limit, &attempt.task).as_deref() != Some(key)
+            {
                 continue;
             }
             taken += match (&attempt.end, limit.kept.unit.as_str(), per_ns) {
@@ -127,7 +131,7 @@ impl Oracle {
 
     /// Whether a limit has too little remaining capacity for a task.
     fn lacks_room(&self, store: &MemoryStore, limit: &Limit, task: &Task, bound: Bound) -> bool {
-        let Some(key) = key_of(limit, task).filter(|_| limit.is_enforced()) else {
+        let Some(key) = key_of(self.version, limit, task).filter(|_| limit.is_enforced()) else {
             return false;
         };
         let now_ns = store.header().now.steady_ns;
@@ -146,7 +150,7 @@ impl Oracle {
         let ours = self
             .attempts
             .iter()
-            .filter(|attempt| key_of(limit, &attempt.task).as_deref() == Some(key));
+            .filter(|attempt| key_of(self.version, limit, &attempt.task).as_deref() == Some(key));
         let last_ns = ours
             .map(|attempt| attempt.end.as_ref().map_or(attempt.begin_ns, |end| end.0))
             .max();
@@ -222,7 +226,7 @@ impl Oracle {
                 if self.lacks_room(store, limit, task, Bound::Most)
                     || self.may_yield(store, limit, task)
                 {
-                    stops.extend(key_of(limit, task));
+                    stops.extend(key_of(self.version, limit, task));
                 }
             }
             if is_too_large(store, task) {
@@ -246,19 +250,20 @@ impl Oracle {
                 }
             }
             let group_by = std::slice::from_ref(&settings.group_by);
-            if let Some(key) =
-                values(group_by, task).filter(|_| settings.max_in_flight_per_group > 0)
-            {
-                let held = others().filter(|other| {
-                    other.is_in_flight() && values(group_by, other).as_ref() == Some(&key)
-                });
+            let group = match self.version >= 11 && !settings.group_by.is_empty() {
+                true => Some(padded(group_by, task)),
+                false => values(group_by, task),
+            };
+            if let Some(key) = group.filter(|_| settings.max_in_flight_per_group > 0) {
+                let held =
+                    others().filter(|other| other.is_in_flight() && padded(group_by, other) == key);
                 if held.count() as u64 >= settings.max_in_flight_per_group {
                     stops.insert(key);
                 }
             }
         }
         for task in &waiting {
-            let key = longest(path, task);
+            let key = padded(path, task);
             let is_stopped = (0..=key.len()).any(|depth| stops.contains(&key[..depth]));
             assert!(
                 is_stopped,
@@ -282,14 +287,14 @@ fn holds_back(other: &Task, state: &str, dead_stops_order: bool) -> bool {
 fn is_too_large(store: &MemoryStore, task: &Task) -> bool {
     let mut limits = store.controls().limits().for_queue(&task.queue);
     limits.any(|limit| {
-        let amount = key_of(limit, task).map_or(0, |key| amount_of(limit, &key));
+        let amount =
+            key_of(store.header().version, limit, task).map_or(0, |key| amount_of(limit, &key));
         limit.is_enforced() && amount > 0 && amount < limit.cost_of(task.costs())
     })
 }
 
 fn is_paused(store: &MemoryStore, limit: &Limit, key: &[&str], now_ns: i64) -> bool {
-    let name =
-        crate::store::limit_capacity::key_row_name(limit, &group_key::join(key.iter().copied()));
+    let name = crate::store::limit_capacity::key_row_name(limit, &stored_key(key));
     let row = store.expiring_row(&name).unwrap();
     let of_key = row.and_then(|row| {
         crate::store::limit_capacity::decode_key_state(row)
@@ -306,7 +311,7 @@ fn is_paused(store: &MemoryStore, limit: &Limit, key: &[&str], now_ns: i64) -> b
 }
 
 fn amount_of(limit: &Limit, key: &[&str]) -> u64 {
-    let text = group_key::to_text(&group_key::join(key.iter().copied()));
+    let text = group_key::to_text(&stored_key(key));
     let patterns = text
         .split_once('/')
         .map(|(outer, inner)| [format!("{outer}/*"), format!("*/{inner}")]);
@@ -323,8 +328,25 @@ fn amount_of(limit: &Limit, key: &[&str]) -> u64 {
 }
 
 /// The task's key for a limit; `None` if the limit doesn't apply to the task.
-fn key_of<'a>(limit: &Limit, task: &'a Task) -> Option<Vec<&'a str>> {
-    values(&limit.kept.by, task).filter(|_| limit.covers(&task.queue))
+fn key_of<'a>(version: u32, limit: &Limit, task: &'a Task) -> Option<Vec<&'a str>> {
+    let key = match version >= 11 && !limit.kept.queues.is_empty() {
+        true => Some(padded(&limit.kept.by, task)),
+        false => values(&limit.kept.by, task),
+    };
+    key.filter(|_| limit.covers(&task.queue))
+}
+
+/// The task's values, of which the missing ones are empty.
+fn padded<'a>(by: &[String], task: &'a Task) -> Vec<&'a str> {
+    let mut key = longest(by, task);
+    key.resize(by.len(), "");
+    key
+}
+
+fn stored_key(key: &[&str]) -> String {
+    let mut stored = group_key::join(key.iter().copied().filter(|value| !value.is_empty()));
+    group_key::pad(&mut stored, key.len());
+    stored
 }
 
 fn values<'a>(by: &[String], task: &'a Task) -> Option<Vec<&'a str>> {

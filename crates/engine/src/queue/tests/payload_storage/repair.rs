@@ -257,6 +257,7 @@ fn loss_of_a_part_releases_its_join_and_loss_of_a_join_spares_its_parts() {
         let mut stores = with_tasks(NEWEST, 1);
         stores.submit_all([Submit {
             payload: task(9).payload,
+            if_part_fails: durable::IfPartFails::Run.into(),
             ..join("9", 1)
         }]);
         lose(&mut stores, lost);
