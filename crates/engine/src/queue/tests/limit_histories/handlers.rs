@@ -79,5 +79,5 @@ fn run(seed: u64) -> usize {
 
 #[test]
 fn stores_agree_on_holds_under_random_limits() {
-    assert!((0..8).map(run).sum::<usize>() > 100);
+    assert!((0..12).map(run).sum::<usize>() > 100);
 }
