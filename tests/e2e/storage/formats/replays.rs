@@ -130,6 +130,7 @@ macro_rules! crash_tests {
 }
 
 crash_tests! {
+    5 killed_node_of_version_5_recovers killed_cluster_of_version_5_recovers
     9 killed_node_of_version_9_recovers killed_cluster_of_version_9_recovers
     10 killed_node_of_version_10_recovers killed_cluster_of_version_10_recovers
 }
