@@ -42,6 +42,7 @@ const RESTRICTED_NAMES: [(&str, &[&str]); 31] = [
         "prost_reflect",
         &[
             "crates/server/src/api/connect",
+            "crates/server/src/api/wire/bulk_requests",
             "crates/server/src/api/wire/request_limits",
             "crates/server/src/api/wire/json",
         ],

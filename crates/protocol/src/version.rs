@@ -172,6 +172,7 @@ gates! {
     11 WALL_DEADLINES "A start deadline also passes by the wall time, so downtime doesn't extend it."
     11 SHARED_MISSING_KEYS "Tasks that lack a key of one of their queue's own limits share one amount."
     11 STRICT_BULK "Every node rejects a bulk operation that has no condition, or an unknown field."
+    11 RESULT_MARKS "A completed task records that it had a result, so that its expiry can be reported."
     11 ERROR_DELETION "Deleting a task's logs also erases its errors."
 }
 

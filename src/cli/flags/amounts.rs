@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use corndogs_console::CommandError;
+use corndogs_engine::store::rows::group_key::from_display;
 use corndogs_protocol::queue_settings::OFF;
 
 use crate::config::value::{is_keyword, parse_seconds};
@@ -127,7 +128,7 @@ pub fn parse_override(text: &str) -> Result<(String, i64), String> {
         "default" | "-1" => -1,
         amount => parse_amount(amount)?.max(0),
     };
-    Ok((key.to_owned(), amount))
+    Ok((from_display(key), amount))
 }
 
 /// Parses a task's cost, such as `tokens=5000`.

@@ -291,7 +291,7 @@ async fn fill(server: &Server) {
         name: "nightly".into(),
         cron: "0 3 * * *".into(),
         time_zone: "Europe/Berlin".into(),
-        paused: Some(true),
+        paused: true,
         task: Some(plain),
         ..Default::default()
     };
@@ -330,7 +330,7 @@ async fn fill_with_author(server: &Server) {
     let schedule = PutScheduleRequest {
         name: "authored".into(),
         cron: "0 3 * * *".into(),
-        paused: Some(true),
+        paused: true,
         task: Some(by_key()),
         ..Default::default()
     };

@@ -8,13 +8,19 @@ use crate::proto::durable::{
 };
 use crate::queue::base::queue_scope;
 use crate::queue::effects_of;
+use crate::store::rows::group_key;
 use corndogs_protocol::queue_settings::SCALARS;
 use corndogs_protocol::version;
 
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 20] = [
+const REQUIREMENTS: [Requirement; 21] = [
+    (
+        names_missing_key,
+        version::SHARED_MISSING_KEYS,
+        "the key of tasks without a key requires cluster version 11; finish the upgrade of all nodes and retry",
+    ),
     (
         uses_stages,
         version::STAGES,
@@ -132,6 +138,19 @@ impl Node {
             .map_err(|error| self.unavailable_if_outdated(error))
     }
 
+    /// Gives an update the priority that it should keep, as long as the cluster's version would reset it.
+    pub fn supply_kept_priority(&self, kind: &mut Kind) {
+        if let Kind::Update(update) = kind
+            && update.keeps_priority
+            && !self.has(version::KEPT_FIELDS)
+            && let Some(target) = &update.target
+            && let Ok(uuid) = uuid::Uuid::from_slice(&target.uuid)
+            && let Ok(Some(task)) = self.read_local(|view| view.live(uuid))
+        {
+            update.priority = task.priority;
+        }
+    }
+
     /// A node that serves no reads may not know the cluster's version, so the client should try another one.
     pub(super) fn unavailable_if_outdated(&self, error: NodeError) -> NodeError {
         match (error, self.health.get().read_rejection()) {
@@ -200,6 +219,15 @@ fn uses_limit_options(kind: &Kind) -> bool {
                 || !set.tiers.is_empty()
         }
         Kind::PauseLimit(pause) => pause.pause_s == i64::MAX,
+        _ => false,
+    }
+}
+
+fn names_missing_key(kind: &Kind) -> bool {
+    let is_missing = |key: &String| group_key::for_display(key) != *key;
+    match kind {
+        Kind::SetLimit(set) => set.amounts.keys().chain(set.tiers.keys()).any(is_missing),
+        Kind::PauseLimit(pause) => is_missing(&pause.key),
         _ => false,
     }
 }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use super::admin::{backups, cluster};
 use super::monitoring::incidents::notifications;
 use super::monitoring::{
-    annotations, connected_workers, dead_causes, live_causes, overview, pipeline, scaler,
-    setting_changes, stats,
+    annotations, connected_workers, dead_causes, live_causes, log_deletion, overview, pipeline,
+    scaler, setting_changes, stats,
 };
 use super::queues::{counts, limit_changes, limit_usage, schedules, settings};
 use super::raw_codec::{CallHandler, box_reply, box_reply_stream, decode_request};
@@ -216,7 +216,7 @@ calls! {
             WriteTaskLogsRequest: |_, needs| needs.require(WORK, RoleScope::AnyQueue);
         ReadTaskLogs: run_read(logs::read),
             ReadTaskLogsRequest: |r, needs| needs.require_on_task(READ, &r.uuid, "", 0);
-        DeleteTaskLogs: run_audited(logs::delete),
+        DeleteTaskLogs: run_audited(log_deletion::delete),
             DeleteTaskLogsRequest: |r, needs| match r.queue.is_empty() {
                 true => needs.require_on_task(OPERATE, &r.uuid, "", 0),
                 false => needs.require(OPERATE, RoleScope::Queue(&r.queue)),

@@ -9,6 +9,7 @@ use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_name, shell_quote};
 use corndogs_console::notice::print_note;
 use corndogs_console::timestamp::format_timestamp;
+use corndogs_engine::store::rows::group_key::from_display;
 use corndogs_server::api::queues::list_unlimited;
 
 pub use self::display::{format_limit_key, queue_limits};
@@ -400,7 +401,7 @@ impl PauseLimit {
         };
         let request = PauseLimitRequest {
             name: self.name,
-            key: self.key.unwrap_or_default(),
+            key: from_display(&self.key.unwrap_or_default()),
             pause_for,
             reason: self.reason,
             all_keys: false,
@@ -433,7 +434,7 @@ impl ResumeLimit {
     async fn run(self) -> Result<CommandOutput, CommandError> {
         let request = PauseLimitRequest {
             name: self.name,
-            key: self.key.unwrap_or_default(),
+            key: from_display(&self.key.unwrap_or_default()),
             all_keys: self.all_keys,
             ..PauseLimitRequest::default()
         };

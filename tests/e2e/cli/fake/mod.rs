@@ -485,7 +485,7 @@ impl CorndogsService for FakeServer {
         let request = request.into_inner();
         let settings = QueueSettings {
             queue: request.queue,
-            paused: request.paused,
+            paused: request.paused.unwrap_or_default(),
             max_in_flight: request.max_in_flight.unwrap_or_default(),
             group_by: request.group_by.unwrap_or_default(),
             max_in_flight_per_group: request.max_in_flight_per_group.unwrap_or_default(),

@@ -145,7 +145,9 @@ fn erase_pauses(view: &impl View, task: &Task) -> Result<Vec<Change>, StoreError
     for (limit, key) in applicable_limits(view, task) {
         let mut state = limit_capacity::load_key_state(view, limit, key)?;
         if let Some(pause) = &mut state.pause
-            && errors.clone().any(|it| pause.reason.starts_with(&**it))
+            && errors
+                .clone()
+                .any(|it| !it.is_empty() && pause.reason.starts_with(&**it))
         {
             ERASED.clone_into(&mut pause.reason);
             changes.extend(limit_capacity::save_key_state(view, limit, key, &state)?);

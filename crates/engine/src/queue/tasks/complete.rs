@@ -62,6 +62,9 @@ pub(crate) fn decide(
         Err(refusal) => return Ok(Err(refusal)),
     };
     let (mut after, handover) = archive(view, now, &before, &mut complete, heir)?;
+    if !kept.is_empty() && view.has(version::RESULT_MARKS) {
+        after.extras.edit(|extras| extras.had_result = true);
+    }
     if let Some(next) = &next {
         after.extras = after
             .extras

@@ -183,6 +183,8 @@ rare_fields! {
     LastMove last_move: u64;
     /// Whether its start deadline also passes by the wall time.
     WallDeadline has_wall_deadline: bool;
+    /// Whether its completion stored a result, which may be deleted before the task is.
+    HadResult had_result: bool;
 }
 
 impl Extras {

@@ -155,6 +155,14 @@ pub fn for_display(text: &str) -> String {
     text.replace(MISSING_VALUE, &MISSING_VALUE[DIGEST_PREFIX.len_utf8()..])
 }
 
+/// The inverse of [`for_display`].
+pub fn from_display(text: &str) -> String {
+    let shown = for_display(MISSING_VALUE);
+    let values = text.split('/');
+    let values = values.map(|value| if value == shown { MISSING_VALUE } else { value });
+    values.collect::<Vec<_>>().join("/")
+}
+
 /// Parses a key from the client syntax.
 pub fn from_text(text: &str) -> Name {
     let plain = |value: &str| {

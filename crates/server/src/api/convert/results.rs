@@ -9,6 +9,9 @@ use super::validate::{self, CheckResult};
 use crate::proto::durable::{Complete, Found, Retention};
 use crate::queue::steps::MAX_VALUE_BYTES;
 
+/// The reason why a result that was stored is missing.
+pub const RESULT_DELETED: &str = "it has expired, or was deleted at the size limit of results";
+
 /// The maximum size of a result, unless it becomes the value of a parent's step.
 pub const MAX_RESULT_BYTES: usize = 64 << 10;
 

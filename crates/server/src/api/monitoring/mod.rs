@@ -9,6 +9,7 @@ pub(crate) mod health;
 pub(crate) mod incidents;
 mod late_stages;
 pub(super) mod live_causes;
+pub(super) mod log_deletion;
 pub(super) mod overview;
 pub(super) mod pipeline;
 pub(super) mod scaler;

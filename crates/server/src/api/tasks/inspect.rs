@@ -8,6 +8,7 @@ use uuid::Uuid;
 use super::{celery, key_lookup, wait_messages};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses;
+use crate::api::convert::results::RESULT_DELETED;
 use crate::api::convert::retry_summary;
 use crate::api::convert::validate;
 use crate::api::request::authorization::{INSPECT, WaitingCaller};
@@ -86,6 +87,7 @@ pub async fn get_task(
     let (result, result_missing) = match found {
         Some(found) if found.missing.is_empty() => (Some(found.result), String::new()),
         Some(found) => (None, found.missing),
+        None if row.extras.had_result => (None, RESULT_DELETED.to_owned()),
         None => (None, String::new()),
     };
     Ok(api::GetTaskResponse {

@@ -148,7 +148,8 @@ pub async fn update(
         let terms = call.command_context(&origin, &pass, &request)?;
         let update = backend.translator.update(request)?;
         let (checks, reports_usage) = (UpdateWarnings::of(&update), !update.used.is_empty());
-        let update = (Kind::Update(update), terms);
+        let mut update = (Kind::Update(update), terms);
+        backend.node.supply_kept_priority(&mut update.0);
         let (outcome, claimed) = next.execute(update, &pass, claim).await?;
         let mut warnings = checks.for_outcome(&outcome);
         if reports_usage {

@@ -1,7 +1,6 @@
 //! `GetParts`: the dependencies (parts) of a join, and their outcomes.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use prost::Message;
 use tonic::Status;
@@ -9,6 +8,7 @@ use tonic::Status;
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::page_token::{self, MAX_PAGE_BYTES};
 use crate::api::convert::responses;
+use crate::api::convert::results::RESULT_DELETED;
 use crate::api::convert::validate;
 use crate::api::request::authorization::INSPECT;
 use crate::api::request::backend::Backend;
@@ -55,7 +55,7 @@ pub async fn get(
             return Ok(None);
         };
         joins::for_each_part(view, &join, from, |part| {
-            let part = part_to_proto(part, &join, backend.translator.results.kept);
+            let part = part_to_proto(part);
             bytes += part.encoded_len() + 5;
             let has_room = parts.is_empty() || (parts.len() < most && bytes <= MAX_PAGE_BYTES);
             if has_room {
@@ -85,7 +85,7 @@ pub async fn get(
     })
 }
 
-fn part_to_proto(part: &joins::Part, join: &Task, retention: Duration) -> api::Part {
+fn part_to_proto(part: &joins::Part) -> api::Part {
     let row = part.row.as_ref();
     let found = part.found.as_ref();
     api::Part {
@@ -99,22 +99,18 @@ fn part_to_proto(part: &joins::Part, join: &Task, retention: Duration) -> api::P
         result_missing: match (found, row) {
             (Some(found), _) => found.missing.clone(),
             (None, Some(TaskRow::Archived(task))) if &*task.current_state == "completed" => {
-                explain_no_result(task, join, retention).to_owned()
+                explain_no_result(task).to_owned()
             }
             _ => String::new(),
         },
     }
 }
 
-/// Why a completed part has no stored result; empty if its worker returned none. A join retains results only from its
-/// own submit, and an expired one leaves no trace.
-fn explain_no_result(part: &Task, join: &Task, retention: Duration) -> &'static str {
-    let age_ns = join.submit_time_ns.saturating_sub(part.update_time_ns);
-    if !part.extras.keeps_result {
-        "it was submitted without keep_result"
-    } else if u64::try_from(age_ns).is_ok_and(|age_ns| Duration::from_nanos(age_ns) >= retention) {
-        "its --result-retention had expired before the join was submitted"
-    } else {
-        ""
+/// Why a completed part has no stored result; empty if its worker returned none.
+fn explain_no_result(part: &Task) -> &'static str {
+    match (part.extras.keeps_result, part.extras.had_result) {
+        (false, _) => "it was submitted without keep_result",
+        (true, true) => RESULT_DELETED,
+        (true, false) => "",
     }
 }

@@ -41,7 +41,7 @@ pub async fn erase_errors(backend: &Backend, queues: &[String]) -> Result<(), St
             return Ok(());
         }
     }
-    Err(Status::aborted(
+    Err(Status::unknown(
         "the incidents keep changing, and may still quote the errors; repeat the call",
     ))
 }

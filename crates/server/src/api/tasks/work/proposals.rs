@@ -58,6 +58,9 @@ impl WorkerStream {
             match translate.translate(act, || clock.task_uuid()) {
                 Ok((act, mut command)) => {
                     operations::bind(&mut command, caller, seen);
+                    if let Some(kind) = &mut command.kind {
+                        self.backend.node.supply_kept_priority(kind);
+                    }
                     if defer_receipt(&self.backend, &mut self.receipts, &mut command) {
                         self.answers.push(WorkAnswer {
                             id,

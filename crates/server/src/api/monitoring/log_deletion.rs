@@ -3,15 +3,14 @@
 use tonic::Status;
 use uuid::Uuid;
 
+use super::incidents::erasure;
 use crate::access::RoleScope;
 use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::validate;
-use crate::api::monitoring::incidents::erasure;
 use crate::api::request::authorization::OPERATE;
 use crate::api::request::backend::Backend;
 use crate::api::request::command_context::CommandContext;
 use crate::api::wire::status::to_status;
-use crate::node::NodeError;
 use crate::proto::v1alpha1::{DeleteTaskLogsRequest, DeleteTaskLogsResponse};
 use crate::queue::base::lookup;
 use crate::read::task_logs;
@@ -41,8 +40,7 @@ pub async fn delete(
         deleted += saturating_i64(attempts.map_err(to_status)?);
     }
     if !node.has(version::ERROR_DELETION) {
-        let why = "the logs were deleted, but erasing errors requires cluster version 11; finish the upgrade of all nodes and retry";
-        return Err(to_status(NodeError::TooEarly(why.into())));
+        return Ok((DeleteTaskLogsResponse { deleted, erased: 0 }, deleted));
     }
     let erased = node.erase_errors(&selection.queue, selection.uuid).await;
     let erased = saturating_i64(erased.map_err(to_status)?);
