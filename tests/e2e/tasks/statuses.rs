@@ -156,7 +156,7 @@ async fn a_search_reports_what_it_missed() {
     let by_payload = json!({"filter": {"or_archived": true}, "payload_part": "scheduled"});
     let page = list(&mut api, by_payload.clone()).await;
     assert!(page.notes[0].contains("not kept"));
-    let capabilities = ["task_statuses", "argument_search", "stages"];
+    let capabilities = ["task_statuses", "argument_search", "stages", "strict_bulk"];
     assert_eq!(page.capabilities, capabilities);
     let by_argument = json!({"arguments": ["R*", "*ing"]});
     assert_eq!(statuses(&mut api, by_argument).await, "running retrying");
