@@ -165,7 +165,7 @@ gates! {
     10 SCHEDULE_SOURCES "A schedule stores who declared it, a pause keeps its author, and a denied author is a reason to skip a tick."
 
     11 LEASE_ONLY_TIMEOUTS "A heartbeat, bulk update or schedule starts the timeout of a waiting task only if its target is `dead`."
-    11 JOINS_WAIT "A join that names no policy waits for a dead part."
+    11 JOINS_WAIT "A join that names no policy waits for a dead part, and a requeue of many tasks skips one that a part has made dead."
     11 LEASE_FENCING "A call with an attempt needs that attempt's lease, except for an outcome after the lease has only expired."
     11 MISMATCH_ERRORS "A call is rejected if its queue or state differs from the live task's."
     11 KEPT_FIELDS "An update with an attempt keeps the state and the priority that it omits."

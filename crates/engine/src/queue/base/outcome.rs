@@ -639,7 +639,7 @@ pub enum Rejection {
     },
     /// The live task is not in the queue or the state that the call requires.
     #[error(
-        "task {uuid} is in the state {state:?} of queue {queue:?}, which the call's current_state or queue does not match; send the task's own values, or omit them"
+        "task {uuid} is in the state {state:?} of queue {queue:?}, which the call's current_state or queue does not match"
     )]
     Mismatch {
         /// The task.

@@ -23,6 +23,9 @@ pub(super) fn plan(
         };
         Ok(to_requeued(view, now, &requeue, task))
     };
+    if lacks_part(task) && filter.uuids.len() != 1 && view.has(version::JOINS_WAIT) {
+        return Err(SkipReason::FailedPart);
+    }
     if !requeue.new_state.is_empty() {
         return Ok(to_requeued(view, now, requeue, task));
     }
@@ -40,6 +43,12 @@ pub(super) fn plan(
         }
         _ => Ok(to_requeued(view, now, requeue, task)),
     }
+}
+
+/// Whether the task is a join that died before all its parts had completed. A routine redrive must not run it.
+fn lacks_part(task: &Task) -> bool {
+    let mut join = task.extras.join.iter();
+    task.is_dead() && task.attempt == 0 && join.any(|join| join.left > 0 && !join.is_held)
 }
 
 /// Whether the task has a due time, and the filter names its status. A filter for all live tasks names none, so that it

@@ -161,6 +161,9 @@ fn describe_skipped((reason, tasks): (i32, u64)) -> Option<(String, i64)> {
         SkipReason::LateCheckpoint => {
             "no longer held in that working state; select them by current state to make them wait there"
         }
+        SkipReason::FailedPart => {
+            "a dependency was canceled or has expired; to run one anyway, requeue it alone, by its uuid"
+        }
         SkipReason::NoticeDropped => return None,
     };
     Some((phrase.to_owned(), saturating_i64(tasks)))
