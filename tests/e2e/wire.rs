@@ -77,7 +77,7 @@ impl Wire {
         headers: &[(&str, &str)],
     ) -> Result<(ResponseFuture, SendStream<Bytes>), h2::Error> {
         let mut requests = self.requests.clone().ready().await?;
-        let mut request = Request::post(format!("http://test{path}"));
+        let mut request = Request::post(format!("http://localhost{path}"));
         let content_type = [("content-type", "application/grpc"), ("te", "trailers")];
         for (name, value) in content_type
             .iter()

@@ -119,7 +119,7 @@ impl Walk {
             queue: QUEUE.into(),
             current_state: task.current_state.clone(),
             new_state: "updated".into(),
-            auto_target_state: "late".into(),
+            auto_target_state: "dead".into(),
             timeout: 40,
             attempt: 9,
             ..Default::default()

@@ -31,7 +31,7 @@ def test_an_approval_that_expires_starts_no_refund(sh):
     until(lambda: status(sh, refund) != "blocked")
     assert status(sh, refund) == "dead"
     assert f"{approval} is expired" in sh(f"task get {refund}")["task"]["last_error"]
-    sh("task requeue-many -q default --state dead")
+    sh("task requeue-many -q mail --state dead")
     assert status(sh, refund) == "dead"
     sh(f"task requeue {refund}")
     assert status(sh, refund) == "waiting"

@@ -36,7 +36,7 @@ const MAX_NAMESPACES: usize = 8;
 const MAX_TRIGGER_ENTRIES: usize = 1000;
 
 /// The maximum number of entries for each repeated field and map in a request.
-const ENTRY_LIMITS: [(&str, usize); 41] = [
+const ENTRY_LIMITS: [(&str, usize); 43] = [
     ("FindTasksRequest.ids", MAX_FOUND_IDS),
     ("FinishAttemptRequest.tasks", MAX_FURTHER_TASKS),
     ("FinishAttemptRequest.records", MAX_NAMESPACES),
@@ -75,6 +75,8 @@ const ENTRY_LIMITS: [(&str, usize); 41] = [
     ("Limit.by", MAX_KEYS),
     ("Limit.amounts", MAX_OVERRIDES),
     ("Limit.tiers", MAX_TIERS),
+    ("Limit.unlimited_keys", MAX_OVERRIDES),
+    ("Limit.unlimited_tiers", MAX_TIERS),
     ("WorkRequest.acts", MAX_WORKER_ENTRIES),
     ("WorkHello.held", MAX_WORKER_ENTRIES),
     ("ScaledObjectRef.scalerMetadata", MAX_TRIGGER_ENTRIES),
@@ -88,7 +90,7 @@ const SPARE_FIELDS: usize = 1000;
 /// The maximum number of fields in any message.
 const MAX_FIELDS: usize = 1 << 20;
 /// The maximum number of repeated fields and maps in a message type.
-const MAX_REPEATED_FIELDS: usize = 4;
+const MAX_REPEATED_FIELDS: usize = 6;
 
 /// A field of a message type.
 struct MessageField {

@@ -101,7 +101,10 @@ function download(uuid, { attempt, segments = [] }) {
 
 /** @param {{ target: { uuid: string } | { queue: string }, disabled: boolean, done?: () => void }} props */
 export function DeleteLogs({ target, disabled, done }) {
-  const whose = "queue" in target ? `all attempts that ran in the queue ${target.queue}, and the errors of its tasks` : "all attempts of this task, and its errors";
+  const whose =
+    "queue" in target
+      ? `all attempts that ran in the queue ${target.queue}, and the errors of its tasks`
+      : "all attempts of this task, and its errors";
   const ask = async () => `Permanently delete the logs of ${whose}?`;
   const run = () => call("DeleteTaskLogs", target);
   return html`<${ActionButton} kind="danger" ...${{ ask, run, disabled, done }}>Delete logs</${ActionButton}>`;
