@@ -122,7 +122,7 @@ async fn some_of_everything(api: &mut Api, queue: &str) {
         let request = SubmitTaskRequest {
             queue: queue.into(),
             timeout,
-            auto_target_state: "late".into(),
+            auto_target_state: "dead".into(),
             ..Default::default()
         };
         tasks.push(api.submit(request).await.unwrap());
@@ -170,7 +170,7 @@ async fn metrics_count_tasks_and_survive_restarts() {
             1.0,
         ),
         (
-            r#"corndogs_tasks_in_queue{queue="a\"b\\c",current_state="late"}"#,
+            r#"corndogs_tasks_in_queue{queue="a\"b\\c",current_state="dead"}"#,
             1.0,
         ),
     ];

@@ -101,7 +101,7 @@ async fn a_clean_up_that_is_cut_short_says_what_it_did() {
             tasks: vec![
                 SubmitTaskRequest {
                     timeout: 1,
-                    auto_target_state: "late".into(),
+                    auto_target_state: "dead".into(),
                     ..submit("")
                 };
                 BATCH

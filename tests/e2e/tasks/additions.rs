@@ -91,12 +91,12 @@ async fn an_old_attempt_is_fenced_off() {
         assert!(error_mentions(&status, &["2", "second"]), "{status}");
     }
     assert_eq!(api.get(&task.uuid).await.unwrap().as_ref(), Some(&task));
-    // With another queue, nothing matches. With the right attempt, the state is compared.
+    // With another queue, the call is rejected. With the right attempt, the state is compared.
     let elsewhere = CancelTaskRequest {
         queue: "other".into(),
         ..cancel.clone()
     };
-    assert_eq!(api.cancel(elsewhere).await.unwrap(), None);
+    assert_eq!(code(&api.cancel(elsewhere).await), Code::FailedPrecondition);
     assert_eq!(
         api.cancel(CancelTaskRequest {
             attempt: 2,
@@ -128,7 +128,7 @@ async fn claim_timeout_is_what_claims_start_with() {
     let request = SubmitTaskRequest {
         claim_timeout: 30,
         timeout: 500,
-        auto_target_state: "late".into(),
+        auto_target_state: "dead".into(),
         ..submit("q")
     };
     for (override_timeout, timeout) in [(0, 30), (7, 7), (-1, 0)] {
@@ -166,7 +166,10 @@ async fn the_next_task_comes_with_the_completion() {
         current_state: "other".into(),
         ..request.clone()
     };
-    assert_eq!(api.complete_with_next(wrong).await.unwrap(), (None, None));
+    assert_eq!(
+        code(&api.complete_with_next(wrong).await),
+        Code::FailedPrecondition
+    );
     assert_eq!(api.queues().await.unwrap(), (vec!["q".to_owned()], 1));
 
     let (done, next) = api.complete_with_next(request.clone()).await.unwrap();

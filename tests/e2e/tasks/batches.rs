@@ -286,7 +286,10 @@ async fn each_is_completed_on_its_own() {
     assert_eq!(done, [false, false, true, true, false, true, true]);
     let codes: Vec<_> = results.iter().map(|one| Code::from(one.code)).collect();
     let (lost, taken, ok) = (Code::FailedPrecondition, Code::AlreadyExists, Code::Ok);
-    assert_eq!(codes, [lost, taken, ok, ok, ok, ok, ok]);
+    assert_eq!(
+        codes,
+        [lost, taken, ok, ok, Code::FailedPrecondition, ok, ok]
+    );
     assert!(results[0].message.contains("attempt 1"), "{results:?}");
     let with_next: Vec<_> = results.iter().map(|one| one.next_task.is_some()).collect();
     assert_eq!(with_next, [false, false, false, false, false, true, false]);

@@ -97,10 +97,10 @@ async fn a_submit_keeps_what_it_is_given() {
     );
     assert_eq!(
         (task.auto_target_state.as_str(), task.timeout),
-        ("another", 3600)
+        ("another", 0)
     );
     assert_eq!((task.payload.to_vec(), task.priority), (payload, i64::MIN));
-    assert_eq!(task.expires_at, task.submit_time + 3600 * 1_000_000_000);
+    assert_eq!(task.expires_at, 0, "a waiting task has no timeout");
     let derived = SubmitTaskRequest {
         auto_target_state: String::new(),
         timeout: -7,
@@ -150,7 +150,7 @@ async fn an_update_has_defaults_and_keeps_an_empty_payload() {
 
     let request = UpdateTaskRequest {
         new_state: "next".into(),
-        auto_target_state: "after".into(),
+        auto_target_state: "dead".into(),
         payload: "other".into(),
         priority: Some(-3),
         timeout: 120,
@@ -162,7 +162,7 @@ async fn an_update_has_defaults_and_keeps_an_empty_payload() {
             updated.current_state.as_str(),
             updated.auto_target_state.as_str()
         ),
-        ("next", "after")
+        ("next", "dead")
     );
     assert_eq!(
         (&updated.payload[..], updated.priority, updated.timeout),
@@ -186,7 +186,7 @@ async fn an_update_has_defaults_and_keeps_an_empty_payload() {
 }
 
 /// Each call with another queue or state, or for an unknown or archived task.
-async fn assert_nothing_matches(api: &mut Api, task: &Task) {
+async fn assert_nothing_matches(api: &mut Api, task: &Task, is_live: bool) {
     let other_queue = Task {
         queue: "other".into(),
         ..task.clone()
@@ -199,10 +199,22 @@ async fn assert_nothing_matches(api: &mut Api, task: &Task) {
         uuid: UNKNOWN.into(),
         ..task.clone()
     };
-    for wrong in [&other_queue, &other_state, &unknown] {
-        assert_eq!(api.update(update(wrong)).await.unwrap(), None);
-        assert_eq!(api.complete(complete(wrong)).await.unwrap(), None);
-        assert_eq!(api.cancel(cancel(wrong)).await.unwrap(), None);
+    for (wrong, is_error) in [
+        (&other_queue, is_live),
+        (&other_state, is_live),
+        (&unknown, false),
+    ] {
+        let expected = match is_error {
+            true => Err(tonic::Code::FailedPrecondition),
+            false => Ok(None),
+        };
+        for response in [
+            api.update(update(wrong)).await,
+            api.complete(complete(wrong)).await,
+            api.cancel(cancel(wrong)).await,
+        ] {
+            assert_eq!(response.map_err(|status| status.code()), expected);
+        }
     }
     assert_eq!(api.get(&task.uuid).await.unwrap().as_ref(), Some(task));
 }
@@ -213,11 +225,11 @@ async fn what_does_not_match_changes_nothing() {
     let mut api = server.api().await;
     let task = api.submit(submit("q")).await.unwrap();
     let counts = api.all_counts().await.unwrap();
-    assert_nothing_matches(&mut api, &task).await;
+    assert_nothing_matches(&mut api, &task, true).await;
     assert_eq!(api.all_counts().await.unwrap(), counts);
 
     let completed = api.complete(complete(&task)).await.unwrap().unwrap();
-    assert_nothing_matches(&mut api, &completed).await;
+    assert_nothing_matches(&mut api, &completed, false).await;
     assert_eq!(api.update(update(&completed)).await.unwrap(), None);
     assert_eq!(api.complete(complete(&completed)).await.unwrap(), None);
     assert_eq!(api.cancel(cancel(&completed)).await.unwrap(), None);

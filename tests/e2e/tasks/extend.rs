@@ -106,7 +106,9 @@ async fn only_the_task_that_is_meant_is_extended() {
         },
     ];
     for other in others {
-        assert_eq!(api.extend(other.clone()).await.unwrap(), None, "{other:?}");
+        let status = api.extend(other).await.unwrap_err();
+        assert_eq!(status.code(), Code::FailedPrecondition, "{status}");
+        assert!(error_mentions(&status, &["submitted-working"]), "{status}");
     }
     assert_eq!(api.get(&task.uuid).await.unwrap().as_ref(), Some(&task));
     assert!(api.complete(complete(&task, 1)).await.unwrap().is_some());

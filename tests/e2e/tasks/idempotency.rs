@@ -38,7 +38,7 @@ async fn every_changing_call_is_done_once() {
         queue: "q".into(),
         current_state: "submitted-working".into(),
         timeout: 3600,
-        auto_target_state: "late".into(),
+        auto_target_state: "dead".into(),
         ..Default::default()
     };
     let updated = ask!(api, update_task, "u", update.clone()).unwrap();
@@ -55,7 +55,7 @@ async fn every_changing_call_is_done_once() {
     }
 
     let complete = CompleteTaskRequest {
-        current_state: "late".into(),
+        current_state: "dead".into(),
         next_task: Some(submit("next")),
         ..complete(&task, 1)
     };
@@ -356,7 +356,7 @@ async fn a_clean_up_in_steps_is_answered_as_a_whole() {
         let mut api = api.clone();
         let request = SubmitTaskRequest {
             timeout: 1,
-            auto_target_state: "late".into(),
+            auto_target_state: "dead".into(),
             ..submit("q")
         };
         async move { api.submit(request).await.unwrap() }

@@ -123,7 +123,7 @@ async fn the_timeout_starts_there() {
     let not_before = after_s(3600);
     let request = SubmitTaskRequest {
         timeout: 5,
-        auto_target_state: "late".into(),
+        auto_target_state: "dead".into(),
         ..submit(not_before)
     };
     let task = api.submit(request).await.unwrap();
@@ -136,7 +136,7 @@ async fn the_timeout_starts_there() {
         queue: "q".into(),
         new_state: "submitted".into(),
         timeout: 7,
-        auto_target_state: "late".into(),
+        auto_target_state: "dead".into(),
         ..Default::default()
     };
     let updated = api.update(update).await.unwrap().unwrap();
@@ -149,12 +149,12 @@ async fn the_timeout_starts_there() {
         1
     );
     let state = GetNextTaskRequest {
-        current_state: "late".into(),
+        current_state: "dead".into(),
         ..claim("w")
     };
     assert_eq!(api.claim(state).await.unwrap(), None);
     let timed_out = api.get(&task.uuid).await.unwrap().unwrap();
-    assert_eq!(timed_out.current_state, "late");
+    assert_eq!(timed_out.current_state, "dead");
     assert!(
         api.complete(complete(&timed_out, 0))
             .await

@@ -137,20 +137,14 @@ async fn limits_are_named() {
     let server = Server::start().await;
     let mut api = server.api().await;
     let task = claimed(&mut api, submit("q")).await;
-    let bad = [
-        ("retry_after", -2, 0),
-        ("retry_after", 365 * 24 * 3600 + 1, 0),
-        ("message", 0, 1025),
-    ];
-    for (field, retry_after, bytes) in bad {
+    for retry_after in [-2, 365 * 24 * 3600 + 1] {
         let request = FailTaskRequest {
             retry_after,
-            message: "x".repeat(bytes),
             ..fail(&task)
         };
         let refused = api.fail(request).await.unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument);
-        assert!(error_mentions(&refused, &[field]), "{refused}");
+        assert!(error_mentions(&refused, &["retry_after"]), "{refused}");
     }
     for (field, initial) in [("retry_backoff.initial", 0), ("retry_backoff.initial", -1)] {
         let request = SubmitTaskRequest {

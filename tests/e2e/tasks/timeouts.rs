@@ -6,11 +6,11 @@ use crate::common::{Server, wait_until};
 
 const SECOND: i64 = 1_000_000_000;
 
-/// Names the auto target state: otherwise the timeout applies only to claims.
+/// Has the auto target state `dead`: otherwise the timeout applies only to claims.
 fn submit(queue: &str, timeout: i64) -> SubmitTaskRequest {
     SubmitTaskRequest {
         queue: queue.into(),
-        auto_target_state: "late".into(),
+        auto_target_state: "dead".into(),
         timeout,
         priority: 4,
         payload: "p".into(),
@@ -27,12 +27,12 @@ async fn without_sweep() -> Server {
 async fn by_themselves() {
     let server = Server::start_with(|setup| setup.arg("--timeout-sweep", "50ms")).await;
     let mut api = server.api().await;
-    let waiting = SubmitTaskRequest {
-        auto_target_state: "dead".into(),
-        ..submit("waiting", 1)
+    let waiting = api.submit(submit("waiting", 1)).await.unwrap();
+    let request = SubmitTaskRequest {
+        auto_target_state: "late".into(),
+        ..submit("claimed", 0)
     };
-    let waiting = api.submit(waiting).await.unwrap();
-    api.submit(submit("claimed", 0)).await.unwrap();
+    api.submit(request).await.unwrap();
     let claim = GetNextTaskRequest {
         queue: "claimed".into(),
         override_timeout: 1,
@@ -75,7 +75,7 @@ async fn off_means_only_when_asked() {
     assert_eq!(api.sweep_timeouts(0, "q").await.unwrap(), 1);
     assert_eq!(api.sweep_timeouts(0, "q").await.unwrap(), 0);
     let after = api.get(&task.uuid).await.unwrap().unwrap();
-    assert_eq!((after.current_state.as_str(), after.timeout), ("late", 0));
+    assert_eq!((after.current_state.as_str(), after.timeout), ("dead", 0));
 }
 
 #[tokio::test]
@@ -157,7 +157,7 @@ async fn thousands_at_once() {
         TASKS as i64
     );
     let counts = api.state_counts("q").await.unwrap().state_counts;
-    assert_eq!(counts, [("late".to_owned(), TASKS as i64)].into());
+    assert_eq!(counts, [("dead".to_owned(), TASKS as i64)].into());
 }
 
 #[tokio::test]

@@ -288,7 +288,7 @@ async fn whatever_brings_a_task_into_the_state_ends_the_wait() {
     let held = api.claim(claim(&held.queue, 0)).await.unwrap().unwrap();
     let by_failure = wait(&api, claim("held", MINUTE_MS));
     let by_update = wait(&api, in_state("review"));
-    let by_timeout = wait(&api, in_state("expired"));
+    let by_timeout = wait(&api, in_state("dead"));
     let by_next_task = wait(&api, claim("next", MINUTE_MS));
     waiting(&server, 4).await;
 
@@ -313,7 +313,7 @@ async fn whatever_brings_a_task_into_the_state_ends_the_wait() {
 
     let expiring = SubmitTaskRequest {
         timeout: 1,
-        auto_target_state: "expired".into(),
+        auto_target_state: "dead".into(),
         ..submit("q", "expiring")
     };
     let task = api.submit(expiring).await.unwrap();

@@ -74,7 +74,7 @@ async fn queue_defaults_are_set_read_and_removed() {
             .retention(MINUTE * unit)
             .default_timeout(MINUTE * 2 * unit)
             .default_claim_timeout(MINUTE * 3 * unit)
-            .default_max_attempts(unit.into())
+            .default_max_attempts(if unit == 0 { -1 } else { unit.into() })
             .default_retry_backoff(backoff);
         client.set_queue(change).await.unwrap();
         let read = client.queue_settings("mail").await.unwrap();
@@ -156,7 +156,7 @@ async fn a_queues_rate_limit_can_be_set_and_removed() {
     let client = cluster.client();
     let tasks = (0..5).map(|number| Submit::json("work", &number));
     client.submit_many(tasks).await.unwrap();
-    for (amount, expected) in [(2, 2), (0, 3)] {
+    for (amount, expected) in [(2, 2), (-1, 3)] {
         let change = QueueChange::of("work").rate_limit(amount, Duration::from_secs(3600));
         client.set_queue(change).await.unwrap();
         let claimed = client.claim_many(Claim::of("work"), 5).await.unwrap();

@@ -8,6 +8,7 @@
 pub mod admin;
 pub mod base;
 pub(crate) mod cascade;
+pub mod erase_errors;
 mod gated_commands;
 pub mod handlers;
 pub mod incidents;
@@ -230,7 +231,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
             return maintenance::lost_values::apply(store, &discard);
         }
         Some(Kind::EraseErrors(erase)) if view.has(version::ERROR_DELETION) => {
-            return maintenance::erase_errors::apply(store, &erase);
+            return erase_errors::apply(store, &erase);
         }
         Some(Kind::UndoClaim(undo)) if view.has(version::UNRECEIVED_CLAIMS) => {
             return tasks::unreceived_claims::apply(store, now, undo);

@@ -10,7 +10,7 @@ use crate::node::step_throttle::{MAX_STEP_TASKS, StepThrottle};
 use crate::node::{Envelope, Node, NodeError};
 use crate::proto::durable::{EraseErrors, TaskPlace, command::Kind};
 use crate::queue::Outcome;
-use crate::queue::maintenance::erase_errors::has_errors;
+use crate::queue::erase_errors::has_errors;
 use crate::store::queue_sizes::StoredBytes;
 use crate::store::rows::{BucketKey, Direction, TaskList};
 use crate::store::{StoreError, View};

@@ -1,7 +1,6 @@
 //! Commands that the leader proposes as time passes: timeouts, delays, expiry and retention.
 
 pub(super) mod delayed;
-pub mod erase_errors;
 pub mod lost_values;
 pub(super) mod purge_archive;
 pub mod purge_dead;

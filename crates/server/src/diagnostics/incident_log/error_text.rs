@@ -6,7 +6,7 @@ use super::entry::Entry;
 use crate::diagnostics::error_causes::extract_cause;
 use crate::proto::durable::EpisodeCause;
 use crate::proto::v1alpha1::Incident;
-use crate::queue::maintenance::erase_errors::{ERASED, IMPORTED_ERROR_KEY};
+use crate::queue::erase_errors::{ERASED, IMPORTED_ERROR_KEY};
 
 /// Precedes the number of declined tasks, which a colon and their error follow.
 pub const DECLINED: &str = "its workers decline ";
