@@ -297,7 +297,7 @@ def test_largest_queue_is_shown_and_can_be_limited(shop, open_page):
     storage.get_by_role("link", name="videos").click()
     form = open_settings(page)
     form.get_by_label("Maximum size").fill("4194304")
-    form.get_by_label("Dead task retention").fill("900")
+    form.get_by_label("Dead task retention").fill("15m")
     form.get_by_role("button", name="Save changes").click()
     expect(form).to_contain_text("of 4.0 MiB")
     assert call(shop, "GetQueue", {"queue": "videos"})["settings"]["deadRetention"] == "900"

@@ -355,7 +355,9 @@ def test_pause_of_all_keys_is_shown_without_waiting_tasks(start, open_page):
 
 
 def test_tiers_uncounted_claims_and_oversized_tasks_are_shown(server, open_page):
-    set_limit(server, **{**TOKENS, "by": ["plan", "org"]}, smooth=True, tiers={"paid/*": "5000"})
+    # Only a limit on all queues exempts the tasks without its key.
+    everywhere = {key: value for key, value in TOKENS.items() if key != "queues"}
+    set_limit(server, **{**everywhere, "by": ["plan", "org"]}, smooth=True, tiers={"paid/*": "5000"})
     submit(server, "chat", "without-plan")
     claim(server, "chat")
     submit(server, "chat", "", metadata={"plan": "free", "org": "acme"}, costs={"tokens": "900"})

@@ -145,7 +145,8 @@ def test_python_sets_and_reads(queue: Queue, name: str) -> None:
 @each_setting
 def test_command_line_sets_shows_and_deletes(queue: Queue, name: str) -> None:
     example = EXAMPLES[SETTINGS[name]]
-    queue.cli("set", f"--{CLI_FLAGS.get(name, name.replace('_', '-'))}={example.cli}")
+    unit = "s" if name.endswith("retention") else ""
+    queue.cli("set", f"--{CLI_FLAGS.get(name, name.replace('_', '-'))}={example.cli}{unit}")
     assert queue.stored(name) == example.json
     line = re.compile(rf"^ *{CLI_LABELS.get(name, name)}:? +\S", re.MULTILINE)
     assert line.search(queue.cli("get"))

@@ -45,6 +45,8 @@ pub enum HostCheck {
     Off,
     /// Those of browsers, unless they have a credential.
     Browsers,
+    /// Those of browsers, and none except probes may have passed a proxy. With TLS, a client names the certificate's host.
+    Proxies,
     /// All except probes, and they must not have passed a proxy.
     All,
 }

@@ -35,7 +35,7 @@ pub fn admit<B>(request: &Request<B>) -> Result<(), Status> {
         return Ok(());
     };
     let path = request.uri().path();
-    let denied = if client.door.hosts == HostCheck::All && !is_direct(request) {
+    let denied = if !is_direct(request, client.door.hosts) {
         Status::unauthenticated(NOT_LOCAL)
     } else if !client.door.has_remote_api && path != METRICS_PATH && !is_own_address(client.from) {
         Status::permission_denied(PROBES_ONLY)
@@ -55,12 +55,19 @@ fn is_own_address(from: Option<IpAddr>) -> bool {
 }
 
 /// Whether a request shows no sign of a reverse proxy or of DNS rebinding.
-fn is_direct<B>(request: &Request<B>) -> bool {
+fn is_direct<B>(request: &Request<B>, check: HostCheck) -> bool {
     let headers = request.headers();
-    let host = headers.get(header::HOST);
-    request.uri().host().is_none_or(is_this_machine)
-        && host.is_none_or(|host| host.to_str().is_ok_and(is_this_machine))
-        && !headers.keys().any(is_forwarding_header)
+    let is_forwarded = || headers.keys().any(is_forwarding_header);
+    match check {
+        HostCheck::Off | HostCheck::Browsers => true,
+        HostCheck::Proxies => !is_forwarded(),
+        HostCheck::All => {
+            let host = headers.get(header::HOST);
+            request.uri().host().is_none_or(is_this_machine)
+                && host.is_none_or(|host| host.to_str().is_ok_and(is_this_machine))
+                && !is_forwarded()
+        }
+    }
 }
 
 fn is_forwarding_header(name: &HeaderName) -> bool {

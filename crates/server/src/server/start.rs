@@ -302,8 +302,10 @@ fn listener_policy(config: &Config, address: SocketAddr, has_controls: bool) -> 
     ListenerPolicy {
         hosts: match config.access {
             Some(_) if !address.ip().is_loopback() => HostCheck::Off,
-            None if !config.insecure_clients => HostCheck::All,
-            _ => HostCheck::Browsers,
+            None if config.insecure_clients => HostCheck::Browsers,
+            None if config.tls.is_some() && address != config.http_listen => HostCheck::Proxies,
+            None => HostCheck::All,
+            Some(_) => HostCheck::Browsers,
         },
         has_remote_api: true,
         has_controls,
