@@ -70,12 +70,15 @@ fn plan(view: &impl View, queue: &str, place: &TaskPlace) -> Result<Vec<Change>,
     Ok(row.map_or_default(|row| changes.into_iter().chain([row]).collect()))
 }
 
-/// The task's new row and the changes to its steps; `None` if it has nothing to erase.
+/// A task's new row, and the changes to its steps.
+type Erased = (Arc<Task>, Vec<Change>);
+
+/// Returns `None` if the task has nothing to erase.
 fn to_erased(
     view: &(impl View + ?Sized),
     task: &Task,
     is_archived: bool,
-) -> Result<Option<(Arc<Task>, Vec<Change>)>, StoreError> {
+) -> Result<Option<Erased>, StoreError> {
     let (changes, step_bytes) = erasure::erase_errors(view, task, is_archived, ERASED)?;
     let extras = task.extras.with(|extras| {
         erase_fields(extras);

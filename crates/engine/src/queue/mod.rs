@@ -183,7 +183,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
     if let Some(Kind::Claim(claim)) = &kind {
         tasks::claim_obstacles::set_aside(store, now, claim)?;
     }
-    let view = &*store;
+    let (view, may_erase) = (&*store, store.has(version::ERROR_DELETION));
     let (mut operations, mut notices) = (Vec::new(), Vec::new());
     let may_end_more = kind.as_ref().is_some_and(may_end_other_tasks);
     let is_limited = kind.as_ref().is_some_and(is_limited_by_bytes);
@@ -200,9 +200,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::Extend(extend)) => tasks::extend::step(view, now, extend),
         Some(Kind::SubmitTasks(batch)) => tasks::submit_tasks::step(view, now, batch),
         Some(Kind::ClaimTasks(batch)) => return tasks::claim_tasks::apply(store, now, batch),
-        Some(Kind::CompleteTasks(batch)) => {
-            return tasks::complete_tasks::apply(store, now, batch);
-        }
+        Some(Kind::CompleteTasks(all)) => return tasks::complete_tasks::apply(store, now, all),
         Some(Kind::Ripen(ripen)) => return run_timers::apply_in_due_order(store, now, ripen),
         Some(Kind::RunTimers(run)) => return run_timers::apply_by_queue(store, now, run),
         Some(Kind::TrimArchive(trim)) => maintenance::trim_archive::step(view, now, trim),
@@ -230,9 +228,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::DiscardValues(discard)) if view.has(version::VALUE_REPAIR) => {
             return maintenance::lost_values::apply(store, &discard);
         }
-        Some(Kind::EraseErrors(erase)) if view.has(version::ERROR_DELETION) => {
-            return erase_errors::apply(store, &erase);
-        }
+        Some(Kind::EraseErrors(it)) if may_erase => return erase_errors::apply(store, &it),
         Some(Kind::UndoClaim(undo)) if view.has(version::UNRECEIVED_CLAIMS) => {
             return tasks::unreceived_claims::apply(store, now, undo);
         }

@@ -189,12 +189,7 @@ impl Ledger {
                 self.header.totals.timed_out += 1;
                 self.replace(before, after)
             }
-            Change::Fail { before, after } => {
-                let is_throttled =
-                    crate::store::stats::is_throttled(before, after, self.header.version);
-                self.header.totals.failed += u64::from(!is_throttled);
-                self.replace(before, after)
-            }
+            Change::Fail { before, after } => self.fail(before, after),
             Change::Complete { before, after, .. } => {
                 self.header.totals.completed += 1;
                 self.archive(before, after)
@@ -250,6 +245,12 @@ impl Ledger {
             }
         }?;
         Ok(ControlChange::None)
+    }
+
+    fn fail(&mut self, before: &Task, after: &Task) -> Result<()> {
+        let is_throttled = crate::store::stats::is_throttled(before, after, self.header.version);
+        self.header.totals.failed += u64::from(!is_throttled);
+        self.replace(before, after)
     }
 
     /// Recomputes the usage after a change to settings or limits.
