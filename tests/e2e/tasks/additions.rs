@@ -97,15 +97,12 @@ async fn an_old_attempt_is_fenced_off() {
         ..cancel.clone()
     };
     assert_eq!(code(&api.cancel(elsewhere).await), Code::FailedPrecondition);
-    assert_eq!(
-        api.cancel(CancelTaskRequest {
-            attempt: 2,
-            ..cancel.clone()
-        })
-        .await
-        .unwrap(),
-        None
-    );
+    let wrong_state = CancelTaskRequest {
+        attempt: 2,
+        ..cancel.clone()
+    };
+    let status = api.cancel(wrong_state).await.unwrap_err();
+    assert!(error_mentions(&status, &["submitted-working"]), "{status}");
     let done = api.complete(complete(&task, 2)).await.unwrap().unwrap();
     assert_eq!((done.attempt, done.worker.as_str()), (2, "second"));
     // Attempts of archived tasks are not compared.
