@@ -158,7 +158,7 @@ def test_go_sets_and_reads() -> None:
     code = source("clients/go/queues.go")
     setters = blocks(code, r"func [A-Z]\w*\([^\n]*\) QueueSetting {")
     results = blocks(code, r"func \(c \*Client\) GetQueue\(").partition("return QueueInfo{")[2]
-    assert missing(setters, lambda name: f'QueueSetting{{fields{{"{camel(name)}":') == []
+    assert missing(setters, lambda name: rf'(setting|retention)\("{camel(name)}",') == []
     assert missing(results, lambda name: rf"\bset\.{pascal(name)}\b") == []
 
 
