@@ -300,9 +300,9 @@ SCHEDULE = {
     "--metadata": ("tenant=a", "tenant=b"),
     "--cost": ("tokens=1", "tokens=2"),
     "--claim-timeout": ("30", "0"),
-    "--max-attempts": ("4", "0"),
+    "--max-attempts": ("4", "off"),
     "--retry-initial": ("5", "0"),
-    "--expires-in": ("600", "0"),
+    "--expires-in": ("600", "off"),
     "--run": ("night", "day"),
     "--state": ("new", "fresh"),
 }

@@ -79,7 +79,7 @@ def test_finished_task_is_found_by_key_and_run_again(sh):
     assert again["payload"] == "second" and sh.listed("--unique-key order-2") == [kept, again["uuid"]]
     assert "archive" in sh.text("task get --unique-key order-3", code=FAILED)
     for value, stored in [("off", -1), ("0", -1), ("default", 0)]:
-        assert sh(f"queue set mail --payload-retention {value}")["settings"]["payload_retention"] == stored
+        assert sh(f"queue set mail --payload-retention {value} --yes")["settings"]["payload_retention"] == stored
 
 
 def test_cancel_by_key_never_guesses(sh):

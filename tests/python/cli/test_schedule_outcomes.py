@@ -70,6 +70,8 @@ def test_restarts_and_deployments_do_not_postpone_an_interval(server, node, cloc
     until(lambda: schedule(node)["submitted"] == 1)
     restart(server)
     node.run("schedule", "pause", "report")
+    assert node.json(*deploy)["schedule"]["paused"]
+    node.run("schedule", "resume", "report")
     assert node.json(*deploy)["schedule"]["next_tick"] == first + 7 * DAY_S * 10**9
 
 

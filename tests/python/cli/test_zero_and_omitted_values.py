@@ -69,7 +69,8 @@ def test_commands_and_files_reject_zero_and_accept_off(sh: Settings) -> None:
         assert f"line 2: [queue.q] {key}" in sh.apply(f"[queue.q]\n{key} = 0", code=USAGE)
     for words in "limit set l --amount 0", "limit set l --by org --for a=0", "task submit --max-attempts 0", "task submit --expires-in 0":
         assert "use off" in sh.text(words, code=USAGE)
-    sh("queue set q --rate-limit off " + " ".join(f"--{key} off" for key in QUEUE_LIMITS))
+    sh("queue set q --rate-limit off")
+    sh("queue set q " + " ".join(f"--{key} off" for key in QUEUE_LIMITS))
     assert sh("settings export") == {"queue": {"q": {"group-by": "org"}}}
 
 
