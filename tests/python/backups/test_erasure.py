@@ -160,7 +160,7 @@ def plant_and_delete(cluster: Cluster) -> None:
         files = cluster.home / f"node{node}" / "group-0"
         assert secrets_in(files / "log") == SECRETS
         assert all(secrets_in(files / part) for part in ("checkpoint", "snapshot", "payloads"))
-    corndogs(cluster.addresses, "queue", "set", "people", "--retention", "1s")
+    corndogs(cluster.addresses, "queue", "set", "people", "--retention", "1s", "--yes")
     # Only a follower is asked, so that the leader's snapshot stays old until the procedure renews it.
     follower = (cluster.leader() + 1) % 3
     until(lambda: not secrets_in(back_up(cluster, follower)), "a backup without the secrets")
