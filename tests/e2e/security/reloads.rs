@@ -79,6 +79,26 @@ async fn token_files_are_reloaded_and_failures_are_reported() {
 }
 
 #[tokio::test]
+async fn token_in_the_files_of_two_callers_belongs_to_neither() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut rules, read) = (String::new(), role("read", "*"));
+    for name in ["admin", "worker"] {
+        let file = dir.path().join(name);
+        swap(&file, &format!("{name}-1"), &format!("{name}-token"));
+        rules +=
+            &format!("[[caller]]\nname = {name:?}\ntoken_files = [{file:?}]\nmay = [{read}]\n");
+    }
+    let guarded = Guarded::start(&rules).await;
+    let (api, admin) = (guarded.server.api().await, dir.path().join("admin"));
+
+    swap(&admin, "admin-2", "admin-token\nworker-token");
+    wait_for_code(&api, "worker-token", Code::Unauthenticated).await;
+    assert_eq!(call(&api, "admin-token").await, Code::Ok);
+    swap(&admin, "admin-3", "admin-token");
+    wait_for_code(&api, "worker-token", Code::Ok).await;
+}
+
+#[tokio::test]
 async fn deleted_token_file_is_revoked_despite_an_invalid_access_file_and_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let tokens = dir.path().join("worker-token");

@@ -1,5 +1,6 @@
 //! Reads the files that an access file refers to: token files and the keys of JWT issuers.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
@@ -168,7 +169,7 @@ fn load_tokens(
     };
     let blamed = file.clone();
     let make = move |contents: &[Vec<u8>]| parse_tokens(&blamed, &contents.concat());
-    let revoke = |error: &FileError| (!is_transient(error)).then(Vec::new);
+    let revoke = |error: &FileError| (!is_transient(error)).then(BTreeSet::new);
     let loaded = Reloadable::load_revocable("tokens", vec![file], make, |_, _| Ok(()), revoke);
     let (digests, problem) = loaded.map_err(hide)?;
     missing.tolerate(problem.map(hide))?;
@@ -178,12 +179,12 @@ fn load_tokens(
     })
 }
 
-fn parse_tokens(file: &NamedFile, text: &[u8]) -> Result<Vec<Digest>, FileError> {
+fn parse_tokens(file: &NamedFile, text: &[u8]) -> Result<BTreeSet<Digest>, FileError> {
     let digests = token::parse_file(text).map_err(|reason| FileError::invalid(file, reason))?;
     let reason = "the file contains no token; generate one with `corndogs access token FILE`";
     match digests.is_empty() {
         true => Err(FileError::empty(file, reason)),
-        false => Ok(digests),
+        false => Ok(BTreeSet::from_iter(digests)),
     }
 }
 

@@ -1,6 +1,6 @@
 //! The current access rules, and the resource usage of the callers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -283,7 +283,7 @@ fn record_reload_failures(file: &Reloadable<AccessRules>, failures: &mut BTreeMa
 
 /// The parts of the rules that change independently of the access file.
 struct Credentials {
-    tokens: Vec<Arc<Vec<Digest>>>,
+    tokens: Vec<Arc<BTreeSet<Digest>>>,
     keys: Vec<Option<Arc<IssuerKeys>>>,
 }
 

@@ -1,6 +1,6 @@
 //! The access rules: the callers in the access file, indexed by their credentials.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::reload::Reloadable;
 pub struct TokenFile {
     /// The path in reports: its own, or the access file's if its name may be a secret.
     pub(super) reported_as: PathBuf,
-    pub(super) digests: Arc<Reloadable<Vec<Digest>>>,
+    pub(super) digests: Arc<Reloadable<BTreeSet<Digest>>>,
 }
 
 /// The complete set of access rules.
@@ -81,13 +81,15 @@ impl AccessRules {
         !self.by_token.is_empty() || !self.by_token_file.is_empty() || !self.issuers.is_empty()
     }
 
-    /// The caller that currently has a token.
+    /// The caller that currently has a token. Reloaded files can give it to several callers; it then belongs to none.
     pub(super) fn owner_of(&self, digest: &Digest) -> Option<&Arc<Caller>> {
-        self.by_token.get(digest).or_else(|| {
-            let mut files = self.by_token_file.iter();
-            let found = files.find(|(file, _)| file.digests.cached().contains(digest));
-            found.map(|(_, caller)| caller)
-        })
+        let files = self.by_token_file.iter();
+        let files = files.filter(|(file, _)| file.digests.cached().contains(digest));
+        let mut owners = files
+            .map(|(_, caller)| caller)
+            .chain(self.by_token.get(digest));
+        let first = owners.next()?;
+        owners.all(|it| Arc::ptr_eq(it, first)).then_some(first)
     }
 
     pub(super) fn authenticate_token(&self, shown: &[u8]) -> Result<Arc<Caller>, AccessDenied> {
