@@ -68,9 +68,10 @@ export function filtersOf(filter: TaskFilter): object[] {
 /** Returns the filter of a bulk operation, which an unset variable must not widen. */
 export function bulkFilterOf(tasks: TaskRef | TaskFilter, method: string): TaskFilter {
   if (typeof tasks === "string" || "uuid" in Object(tasks)) return { uuids: [uuidOf(tasks as TaskRef)] };
-  const { metadata = {}, ...others } = (tasks ?? {}) as TaskFilter;
-  const conditions = [...Object.values(others), ...Object.values(metadata)];
-  if (conditions.length === 0 || !conditions.every(Boolean)) {
+  const { metadata, ...others } = (tasks ?? {}) as TaskFilter;
+  const entries = Object.values(metadata ?? {});
+  const conditions = [...Object.values(others), ...entries];
+  if (conditions.length === 0 || !conditions.every(Boolean) || (metadata && entries.length === 0)) {
     throw new TypeError(`${method}: expected a task, its uuid, or a filter without empty conditions`);
   }
   return tasks as TaskFilter;

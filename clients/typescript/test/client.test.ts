@@ -175,6 +175,7 @@ describe("a client", { concurrency: true }, () => {
     const [first] = await client.submitMany([mail.with({ order: 1 }, options), mail.with({ order: 2 }, options)]);
     assert.deepEqual([await client.requeue(first), await client.runNow(first)], [0, 1]);
     await assert.rejects(client.cancelAll({ queue: "early", unique: undefined }), /empty conditions/);
+    await assert.rejects(client.runNow({ queue: "early", metadata: {} }), /empty conditions/);
     for (const empty of [{ status: [] }, { uuids: [] }]) assert.equal(await client.cancelAll({ queue: "early", ...empty }), 0);
     const { waiting, scheduled } = (await client.queues.get("early")).statuses;
     assert.deepEqual([waiting, scheduled], [1, 1]);

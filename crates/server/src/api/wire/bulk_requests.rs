@@ -10,7 +10,7 @@ use crate::proto::v1alpha1::TaskFilter;
 use crate::store::rows::Statuses;
 
 /// The conditions that mean nothing if they are empty, in both of their JSON spellings.
-const EMPTY_MEANS_ANY: [&str; 10] = [
+const EMPTY_MEANS_ANY: [&str; 11] = [
     "uuids",
     "statuses",
     "queue",
@@ -21,6 +21,14 @@ const EMPTY_MEANS_ANY: [&str; 10] = [
     "run",
     "uniqueKey",
     "unique_key",
+    "metadata",
+];
+/// The upper bounds, which a timestamp of 0 removes.
+const ZERO_MEANS_ANY: [&str; 4] = [
+    "submittedBefore",
+    "submitted_before",
+    "updatedBefore",
+    "updated_before",
 ];
 
 fn is_bulk(method: &str) -> bool {
@@ -83,10 +91,15 @@ pub(crate) fn check_json(method: &str, request: &[u8]) -> Result<(), Status> {
     let request: Value = serde_json::from_slice(request).unwrap_or_default();
     let is_empty = |name: &&str| match request.pointer(&format!("/target/filter/{name}")) {
         Some(Value::Array(list)) => list.is_empty(),
-        Some(Value::String(text)) => text.is_empty(),
+        Some(Value::Object(entries)) => entries.is_empty(),
+        Some(Value::String(text)) => {
+            text.is_empty() || text == "0" && ZERO_MEANS_ANY.contains(name)
+        }
+        Some(Value::Number(number)) => number.as_i64() == Some(0),
         value => value.is_some_and(Value::is_null),
     };
-    match EMPTY_MEANS_ANY.into_iter().find(is_empty) {
+    let mut names = EMPTY_MEANS_ANY.into_iter().chain(ZERO_MEANS_ANY);
+    match names.find(is_empty) {
         None => Ok(()),
         Some(name) => Err(Status::invalid_argument(format!(
             "target.filter.{name}: is empty, which would select more tasks; skip the call, or omit the field and set target.everything if no other condition is left"

@@ -15,6 +15,8 @@ const changed = () => operations.dispatchEvent(new Event("change"));
 /** `crypto.randomUUID` is not available on pages served over plain HTTP. */
 const newId = () => Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, "0")).join("");
 
+const isEmpty = value => value === "" || JSON.stringify(value) === "{}";
+
 /** Each item, and whether it is the last one. The audit trail marks an operation as interrupted if an announced call never comes. */
 async function* withLast(items) {
   let previous;
@@ -36,7 +38,7 @@ export async function runBulkOperation({ method, how, statuses, about, tasks, in
       do {
         if (act.isStopped) return;
         // The server rejects empty fields, and the user has confirmed the number of tasks that the filter selects.
-        const conditions = Object.fromEntries(Object.entries(filter).filter(([, value]) => value !== ""));
+        const conditions = Object.fromEntries(Object.entries(filter).filter(([, value]) => !isEmpty(value)));
         const target = { filter: conditions, everything: !filter.uuids, pageToken, includeInFlight, maxTasks: filter.uuids ? undefined : BATCH_SIZE, act: { id: act.id, about, continues: !isLast || !filter.uuids } };
         const answer = await call(method, { target, ...how });
         act.changed += Number(answer.changed ?? 0);
