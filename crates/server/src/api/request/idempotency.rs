@@ -14,7 +14,7 @@ use crate::proto::durable::RequestKey;
 use crate::proto::v1alpha1::{
     CompleteTaskRequest, CompleteTasksRequest, FailTaskRequest, FinishAttemptRequest,
     GetNextTaskRequest, PutScheduleRequest, SendMessageRequest, SubmitTaskRequest,
-    SubmitTasksRequest, SuspendTaskRequest,
+    SubmitTasksRequest, SuspendTaskRequest, UpdateTaskRequest,
 };
 use corndogs_engine::traces::context;
 
@@ -117,6 +117,9 @@ fn normalize<R: IdempotentRequest>(request: &R) -> R {
         clear_volatile_fields(&mut batch.tasks);
     } else if let Some(fail) = any.downcast_mut::<FailTaskRequest>() {
         fail.error_details = None;
+    } else if let Some(update) = any.downcast_mut::<UpdateTaskRequest>() {
+        // Stored digests of format 10 don't distinguish 0 from an omitted priority.
+        update.priority.take_if(|priority| *priority == 0);
     } else if let Some(put) = any.downcast_mut::<PutScheduleRequest>() {
         (put.keep_pause, put.declared_by) = (false, String::new());
     } else if let Some(finish) = any.downcast_mut::<FinishAttemptRequest>() {
@@ -231,6 +234,18 @@ mod tests {
             digest("PutSchedule", &sent),
             digest("PutSchedule", &decoded)
         );
+    }
+
+    #[test]
+    fn update_to_priority_zero_has_the_digest_of_format_10() {
+        let [zero, omitted, one] = [Some(0), None, Some(1)].map(|priority| {
+            let update = UpdateTaskRequest {
+                priority,
+                ..Default::default()
+            };
+            digest("UpdateTask", &update)
+        });
+        assert!(zero == omitted && zero != one);
     }
 
     #[test]
