@@ -170,7 +170,7 @@ func (c *Client) SetLimit(ctx context.Context, limit Limit) error {
 	}
 	entries := len(limit.Amounts) + len(limit.Tiers) + len(limit.UnlimitedKeys) + len(limit.UnlimitedTiers)
 	if limit.Amount == 0 && entries == 0 && limit.Smooth == 0 && limit.CountFromEnd == 0 {
-		return errorf(ErrInvalid, "Amount must not be 0; to stop work, use PauseLimit; for no limit, use Unlimited")
+		return errorf(ErrInvalid, "Amount must not be 0; to keep the amount, pass its current value; to stop work, use PauseLimit; for no limit, use Unlimited")
 	}
 	message := limitMessage{
 		Name: limit.Name, Per: wire.Seconds(limit.Per), By: limit.By, Queues: limit.Queues, Unit: limit.Unit,

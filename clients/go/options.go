@@ -120,8 +120,11 @@ func NotBefore(moment time.Time) Option {
 }
 
 // ExpiresIn ends the task as "expired" if no worker has started it within this duration after it became claimable. The
-// minimum is one second.
+// minimum is one second. With [Unlimited], the task never expires.
 func ExpiresIn(span time.Duration) Option {
+	if span == Unlimited {
+		return option(func(s *settings) { s.request.ExpiresIn = 0 })
+	}
 	return option(func(s *settings) { s.request.ExpiresIn = max(wire.Seconds(span), 1) })
 }
 

@@ -118,8 +118,11 @@ func DeadRetention(span time.Duration) QueueSetting {
 }
 
 // PayloadRetention sets how long finished tasks keep their payloads and step values. With a negative duration, they
-// keep none, whatever the server's default.
+// keep none, whatever the server's default. [Unlimited] is rejected.
 func PayloadRetention(span time.Duration) QueueSetting {
+	if span == Unlimited {
+		return QueueSetting{err: errorf(ErrInvalid, "payloadRetention cannot be Unlimited; specify a duration, or -time.Second to keep no payloads")}
+	}
 	return retention("payloadRetention", span)
 }
 

@@ -97,6 +97,7 @@ func TestZeroAndEmptyValuesAreRejected(t *testing.T) {
 	ctx, client := begin(t), corndogstest.Server(t)
 	for _, setting := range []corndogs.QueueSetting{
 		corndogs.MaxInFlight(0), corndogs.RateLimit(0, time.Minute), corndogs.DeadRetention(0), corndogs.DeadRetention(7),
+		corndogs.PayloadRetention(corndogs.Unlimited),
 	} {
 		is(t, client.SetQueue(ctx, "q", setting), corndogs.ErrInvalid)
 	}
