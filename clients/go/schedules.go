@@ -74,6 +74,7 @@ type scheduleRequest struct {
 	Missed    Missed          `json:"missed,omitempty"`
 	Paused    bool            `json:"paused,omitempty"`
 	KeepPause bool            `json:"keepPause,omitempty"`
+	Source    string          `json:"declaredBy,omitempty"`
 	Task      json.RawMessage `json:"task,omitempty"`
 }
 
@@ -197,7 +198,7 @@ func (c *Client) pauseSchedule(ctx context.Context, name string, paused bool) er
 	if err != nil || known == nil {
 		return orNoSchedule(err, name)
 	}
-	known.Paused = paused
+	known.Paused, known.Source = paused, "unchanged"
 	_, err = c.putSchedule(ctx, known.scheduleRequest)
 	return err
 }

@@ -261,6 +261,7 @@ class Schedules:
             cron=cron,
             time_zone=time_zone,
             keep_pause=paused is None,
+            declared_by="application" if paused is False else "",
             missed=_MISSED[missed],
             task=submit,
             paused=bool(paused),

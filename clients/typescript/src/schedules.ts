@@ -138,6 +138,7 @@ export class Schedules {
       missed: options.missed && `MISSED_TICKS_${options.missed.toUpperCase()}`,
       paused: options.paused,
       keepPause: options.paused === undefined,
+      declaredBy: options.paused === false ? "application" : undefined,
     };
     return scheduleOf((await this.#caller.call<{ schedule: WireSchedule }>("PutSchedule", request, options)).schedule);
   }

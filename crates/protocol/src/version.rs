@@ -174,6 +174,8 @@ gates! {
     11 STRICT_BULK "Every node rejects a bulk operation that has no condition, or an unknown field."
     11 RESULT_MARKS "A completed task records that it had a result, so that its expiry can be reported."
     11 ERROR_DELETION "Deleting a task's logs also erases its errors."
+    11 PROTECTED_PAUSES "A declaration of a schedule that names no source keeps the pause of an operator or a file."
+    11 TICK_DEADLINES "The start deadline of a schedule's task counts from its tick, and a tick that has missed it is skipped."
 }
 
 /// Enables the test version in debug builds.

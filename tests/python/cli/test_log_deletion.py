@@ -1,5 +1,6 @@
 """`corndogs task delete-logs` and `queue delete-logs`."""
 
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -67,6 +68,14 @@ def test_errors_are_erased_in_dead_retrying_and_archived_tasks(server: Server, t
     assert [shop.call("GetTask", uuid=uuid)["status"] for uuid in uuids] == ["dead", "retrying", "canceled", "dead"]
     assert shop.call("GetTask", uuid=other["uuid"])["task"] == other
     assert shop.json(*targets[0])["erased"] == 0
+
+
+def test_deletion_fails_if_the_cluster_version_leaves_an_error(start: Callable[..., Server], tmp_path: Path) -> None:
+    shop = Shop(start("--hold-version", "10").port, tmp_path).wait_for_version(10)
+    uuid = shop.call("SubmitTask", queue="q")["task"]["uuid"]
+    shop.run("task", "delete-logs", uuid)
+    fail(shop)
+    assert b"errors requires cluster version 11" in shop.run("task", "delete-logs", uuid, code=FAILED).stderr
 
 
 def test_copies_in_schedules_and_pauses_are_erased(server: Server, tmp_path: Path) -> None:

@@ -113,7 +113,9 @@ def test_redeclared_schedule_keeps_an_operators_pause(server: Server, sh: Settin
 
     assert not put()
     sh("schedule pause s")
-    assert put(keepPause=True) and put(keepPause=True, cron="@monthly")
+    assert put() and put(keepPause=True) and put(cron="@monthly")
     assert sh("schedule set s --every 1h")["schedule"]["paused"]
     assert not sh("schedule resume s")["schedule"]["paused"]
     assert put(paused=True) and not put(paused=False)
+    sh("schedule pause s")
+    assert not put(declaredBy="unchanged")

@@ -85,7 +85,7 @@ def _rejections() -> list[tuple[str, str, str]]:
         for variants, code in re.findall(_ARM, source.block(_STATUS, "impl GrpcError for Rejection"))
         for variant in re.findall(r"Rejection::(\w+)", variants)
     }
-    enum = source.block("queue/base/outcome.rs", "pub enum Rejection")
+    enum = source.block("queue/base/rejection.rs", "pub enum Rejection")
     variants = source.parse_all(_VARIANT, enum, "the rejections")
     if unmatched := codes.keys() ^ {variant["name"] for variant in variants}:
         raise SourceError(f"cannot find both the message and the status code of these rejections: {sorted(unmatched)}")

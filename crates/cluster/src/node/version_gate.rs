@@ -15,7 +15,12 @@ use corndogs_protocol::version;
 /// A test for commands that older binaries don't support, the behaviour that they need, and the error message.
 type Requirement = (fn(&Kind) -> bool, version::Gate, &'static str);
 
-const REQUIREMENTS: [Requirement; 21] = [
+const REQUIREMENTS: [Requirement; 22] = [
+    (
+        |kind| matches!(kind, Kind::EraseErrors(_)),
+        version::ERROR_DELETION,
+        "the logs are deleted, but erasing the tasks' errors requires cluster version 11; finish the upgrade of all nodes and retry",
+    ),
     (
         names_missing_key,
         version::SHARED_MISSING_KEYS,

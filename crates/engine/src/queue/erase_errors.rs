@@ -34,8 +34,7 @@ pub(crate) fn apply(store: &mut impl ViewMut, erase: &EraseErrors) -> Result<Out
     if erase.is_last {
         store.record(Change::ForgetCauses)?;
     }
-    let (kept, more) = (0, false);
-    Ok(Outcome::Purged { tasks, kept, more })
+    Ok(Outcome::Erased { tasks })
 }
 
 /// Whether an erasure would change the task or its steps.

@@ -24,7 +24,8 @@ pub mod steps;
 pub(crate) mod tasks;
 pub mod workflows;
 
-pub use base::outcome::{BulkProgress, Completion, Outcome, Rejection, TaskRow};
+pub use base::outcome::{BulkProgress, Completion, Outcome, TaskRow};
+pub use base::rejection::Rejection;
 pub use tasks::effects::effects_of;
 pub use tasks::take_over::{fence_key, fence_of};
 

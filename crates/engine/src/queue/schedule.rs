@@ -15,6 +15,7 @@ use crate::now::Now;
 use crate::proto::durable::{
     DeleteSchedule, PlanTick, PutSchedule, RunSchedule, Schedule, Submit, Tick,
 };
+use crate::store::keyed_limits::NS_PER_S;
 use crate::store::reserved::SCHEDULES;
 use crate::store::rows::DEAD;
 use crate::store::{Change, StoreError, View};
@@ -45,7 +46,7 @@ pub fn find(view: &(impl View + ?Sized), name: &str) -> Result<Option<Schedule>,
     document::read(view, SCHEDULES, name)
 }
 
-pub(super) fn put(view: &impl View, now: Now, put: PutSchedule) -> Result<Step, StoreError> {
+pub(super) fn put(view: &impl View, now: Now, mut put: PutSchedule) -> Result<Step, StoreError> {
     let Some(mut schedule) = put.schedule else {
         return Ok(reject(Rejection::Malformed {
             reason: "it contains no schedule",
@@ -59,6 +60,9 @@ pub(super) fn put(view: &impl View, now: Now, put: PutSchedule) -> Result<Step, 
     }
     let generation = now.wall_ns.max(0).unsigned_abs();
     let before = find(view, &put.name)?;
+    if view.has(version::PROTECTED_PAUSES) {
+        schedule_source::protect_pause(before.as_ref(), &mut schedule, &mut put.keeps_pause);
+    }
     match view.has(version::SCHEDULE_SOURCES) {
         true => schedule_source::resolve(before.as_ref(), &mut schedule, put.keeps_pause),
         false => schedule.declared_by.clear(),
@@ -163,13 +167,10 @@ pub(super) fn tick(view: &impl View, now: Now, tick: Tick) -> Result<Step, Store
             vec![document::write(view, SCHEDULES, tick.name, &schedule)],
         ));
     }
-    let plan = match (
-        tick.is_skipped,
-        build_submit(&tick.name, &schedule, &tick.uuid, tick.tick_time),
-    ) {
-        (false, Some(submit)) => Some(plan_submit(view, now, submit)?),
-        _ => None,
-    };
+    let mut submit = build_submit(&tick.name, &schedule, &tick.uuid, tick.tick_time);
+    submit.take_if(|_| tick.is_skipped);
+    let expired = submit.take_if(|submit| !deduct_lateness(view, now, tick.tick_ns, submit));
+    let plan = submit.map(|it| plan_submit(view, now, it)).transpose()?;
     let (outcome, mut changes) = match plan {
         Some(SubmitPlan::New(new)) => {
             schedule.last_ns = tick.tick_ns;
@@ -197,6 +198,7 @@ pub(super) fn tick(view: &impl View, now: Now, tick: Tick) -> Result<Step, Store
         None => {
             let reason = match tick.is_author_denied && view.has(version::SCHEDULE_SOURCES) {
                 true => "its author was no longer authorized to submit to its queue",
+                false if expired.is_some() => "its task's time to live had already passed",
                 false => "no node could handle it in time",
             };
             record_skip(view, &mut schedule, tick.tick_ns, reason);
@@ -207,6 +209,15 @@ pub(super) fn tick(view: &impl View, now: Now, tick: Tick) -> Result<Step, Store
     schedule_outcomes::track(view, source, tick.tick_ns, false, &mut changes)?;
     changes.push(document::write(view, SCHEDULES, tick.name, &schedule));
     Ok((outcome, changes))
+}
+
+/// Shortens the time to live of a late tick's task, because it counts from the tick. Returns whether any of it remains.
+fn deduct_lateness(view: &impl View, now: Now, tick_ns: i64, submit: &mut Submit) -> bool {
+    if submit.expires_s <= 0 || !view.has(version::TICK_DEADLINES) {
+        return true;
+    }
+    submit.expires_s -= now.wall_ns.saturating_sub(tick_ns) / NS_PER_S;
+    submit.expires_s > 0
 }
 
 /// Sets the next tick after an operator has set the wall time. Ticks in the repeated period belong to a new generation,

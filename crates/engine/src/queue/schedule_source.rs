@@ -17,6 +17,21 @@ pub fn has_same_definition(one: &Schedule, other: &Schedule) -> bool {
         == (&other.cron, &other.time_zone, other.missed, &other.task)
 }
 
+/// Keeps the pause of an operator or a file if the request names no source, as a program's declaration at each start
+/// does. It must precede [`resolve`], which replaces the request's source.
+pub(super) fn protect_pause(before: Option<&Schedule>, new: &mut Schedule, keeps_pause: &mut bool) {
+    let was_protected = before.is_some_and(|before| before.is_pause_protected);
+    if was_protected && new.declared_by.is_empty() {
+        *keeps_pause = true;
+        new.declared_by = APPLICATION.to_owned();
+    }
+    let is_application = ["", APPLICATION].contains(&&*new.declared_by);
+    new.is_pause_protected = match new.is_paused {
+        true => was_protected || !is_application,
+        false => was_protected && *keeps_pause,
+    };
+}
+
 /// Replaces the source that a request names with the one to store. `keeps_pause` is that of the request.
 pub(super) fn resolve(before: Option<&Schedule>, new: &mut Schedule, keeps_pause: bool) {
     let is_file = new.declared_by == FILE;

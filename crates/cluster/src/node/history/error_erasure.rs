@@ -14,6 +14,7 @@ use crate::queue::erase_errors::has_errors;
 use crate::store::queue_sizes::StoredBytes;
 use crate::store::rows::{BucketKey, Direction, TaskList};
 use crate::store::{StoreError, View};
+use corndogs_protocol::version;
 
 /// The tasks or buckets that are read while the state is locked, and the size of those tasks.
 const PAGE_ROWS: usize = 200;
@@ -23,7 +24,7 @@ impl Node {
     /// Erases the errors of a queue's tasks, or `only` of one, and returns the number of tasks that had any.
     ///
     /// # Errors
-    /// As [`Node::execute`]. Some errors may have been erased.
+    /// As [`Node::execute`]. Some errors may have been erased. Before cluster version 11, it fails if there are any.
     pub async fn erase_errors(&self, queue: &str, only: Option<Uuid>) -> Result<u64, NodeError> {
         let (mut steps, mut erased) = (StepThrottle::foreground(MAX_STEP_TASKS), 0);
         let mut scan = Scan {
@@ -35,7 +36,7 @@ impl Node {
         loop {
             let tasks = self.read_local(|view| scan.next_page(view))?;
             let is_last = matches!(scan.next, Position::End) && scan.candidates.is_empty();
-            if is_last || !tasks.is_empty() {
+            if !tasks.is_empty() || is_last && self.has(version::ERROR_DELETION) {
                 let command = Kind::EraseErrors(EraseErrors {
                     queue: queue.to_owned(),
                     tasks,
@@ -46,7 +47,7 @@ impl Node {
                     .execute(self, Envelope::default(), |_| command)
                     .await?
                 {
-                    Outcome::Purged { tasks, .. } => erased += tasks,
+                    Outcome::Erased { tasks } => erased += tasks,
                     _ => return Err(NodeError::unexpected_outcome()),
                 }
             }

@@ -9,5 +9,6 @@ pub mod lookup;
 pub mod outcome;
 pub mod payloads;
 pub mod queue_scope;
+pub mod rejection;
 pub mod response_size;
 pub(super) mod step;

@@ -71,8 +71,8 @@ pub(crate) fn delay_after_move(view: &impl View, before: &Task, state: &str) -> 
 }
 
 /// Returns the row of a task that becomes claimable. Its timeout is measured from `not_before`. If the wall time jumped
-/// to that point, the timeout starts now instead, so that a clock jump can't end it early. Before cluster
-/// version 11, the same applied to its start deadline.
+/// to that point, the timeout starts now instead, so that a clock jump can't end it early. So does a start
+/// deadline that has no wall time.
 fn to_promoted(view: &impl View, now: Now, before: &Task) -> Task {
     let planned_ns = now.steady_at(before.not_before_ns);
     let mut after = Task {

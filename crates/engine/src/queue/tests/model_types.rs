@@ -347,7 +347,10 @@ impl From<&Outcome> for ModelResponse {
             Outcome::Forgotten { answers, more } => ModelResponse::Forgotten(*answers, *more),
             Outcome::Regrouped { tasks, more } => ModelResponse::Regrouped(*tasks, *more),
             Outcome::Run(_) | Outcome::CanceledRun { .. } => unreachable!("the model has no runs"),
-            Outcome::Limit { .. } | Outcome::Trimmed { .. } | Outcome::Records(_) => {
+            Outcome::Limit { .. }
+            | Outcome::Trimmed { .. }
+            | Outcome::Erased { .. }
+            | Outcome::Records(_) => {
                 unreachable!("the model has no limits")
             }
             Outcome::BulkWithSkips { .. } => Self::from(&outcome.clone().split_skipped().0),

@@ -39,13 +39,12 @@ pub async fn delete(
         let attempts = node.delete_logs(namespace, &selection.prefix).await;
         deleted += saturating_i64(attempts.map_err(to_status)?);
     }
-    if !node.has(version::ERROR_DELETION) {
-        return Ok((DeleteTaskLogsResponse { deleted, erased: 0 }, deleted));
-    }
     let erased = node.erase_errors(&selection.queue, selection.uuid).await;
     let erased = saturating_i64(erased.map_err(to_status)?);
     let queues = selection.first_queue.into_iter().chain([selection.queue]);
-    erasure::erase_errors(backend, &Vec::from_iter(queues)).await?;
+    if node.has(version::ERROR_DELETION) {
+        erasure::erase_errors(backend, &Vec::from_iter(queues)).await?;
+    }
     let response = DeleteTaskLogsResponse { deleted, erased };
     Ok((response, deleted.max(erased)))
 }

@@ -92,6 +92,7 @@ scripts!(
     counts,
     due_order,
     entries,
+    erase_errors,
     expire,
     expiry,
     expiry_downtime,
@@ -180,7 +181,9 @@ scripts!(
     retry_timestamps,
     schedule,
     schedule_changes,
+    schedule_deadlines,
     schedule_outcomes,
+    schedule_pauses,
     schedule_ticks,
     set_clock,
     stage_moves,
@@ -669,6 +672,7 @@ impl Script {
                     next_ns: args.take_key("next").map_or(Ok(0), read_time)?,
                     cron: args.take_key("cron").unwrap_or_default().into(),
                     is_paused: args.take_key("paused") == Some("yes"),
+                    declared_by: args.take_key("source").unwrap_or_default().into(),
                     task: Some(read_submit("", args)?),
                     ..durable::Schedule::default()
                 };
@@ -687,6 +691,7 @@ impl Script {
                 run_ns: self.now.wall_ns,
                 run_time: print_time(self.now.wall_ns),
             }),
+            "erase" => self.read_erasure(args)?,
             "tick" => self.read_tick(name()?, args)?,
             "plan_tick" => {
                 let name = name()?;
@@ -704,6 +709,27 @@ impl Script {
                     .ok_or_else(|| format!("no such command: {name}"))?,
             },
         })
+    }
+
+    fn read_erasure(&self, args: &mut ArgumentConsumer) -> Result<Kind> {
+        let mut tasks = Vec::new();
+        for name in read_names(args.next_pos().ok_or("no names")?) {
+            let (uuid, mut after, mut bucket) = (uuid_of(&name), None, 0);
+            while let Some((key, found)) = self.store.next_bucket(after.as_ref())? {
+                if found.uuids.contains(&uuid) {
+                    bucket = key.index;
+                }
+                after = Some(key);
+            }
+            let uuid = bytes_of(uuid);
+            tasks.push(durable::TaskPlace { uuid, bucket });
+        }
+        Ok(Kind::EraseErrors(durable::EraseErrors {
+            queue: args.take_key("queue").unwrap_or("default").into(),
+            includes_schedules: args.take_key("schedules") == Some("yes"),
+            is_last: true,
+            tasks,
+        }))
     }
 
     /// `generation` is added to the schedule's own. The new task is named after the schedule and the tick.

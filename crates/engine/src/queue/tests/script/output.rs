@@ -290,7 +290,9 @@ pub fn print_outcome(outcome: &Outcome) -> Result<String> {
         Outcome::Purged { tasks, more, .. } => {
             format!("{tasks} forgotten{}", only_if(*more, ", there are more"))
         }
-        Outcome::Trimmed { .. } | Outcome::Records(_) => format!("{outcome:?}"),
+        Outcome::Trimmed { .. } | Outcome::Records(_) | Outcome::Erased { .. } => {
+            format!("{outcome:?}")
+        }
         Outcome::Ripened { tasks, more } => {
             let more = only_if(*more, ", more are due");
             format!("{tasks} became claimable{more}")
