@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+	"unsafe"
 )
 
 var hasLogHandler, hasOpaqueLogHandler atomic.Bool
@@ -22,9 +23,9 @@ var hasLogHandler, hasOpaqueLogHandler atomic.Bool
 //
 //	slog.SetDefault(slog.New(corndogs.NewLogHandler(slog.Default().Handler(), nil)))
 //
-// The copy is made before next sees a record, so prefer [NewJSONHandler], [NewTextHandler] or [TeeLogs], which store only
-// what is written. The ReplaceAttr of the options applies to the copy. Without one, that of next applies if next is slog's
-// JSON or text handler. What any other handler redacts or drops is stored, so put middleware around the returned handler.
+// It captures only slog's built-in, JSON and text handlers, whose redaction it can apply to the copy. Any other handler is
+// returned unchanged, and the worker warns at startup: put middleware around the returned handler, or use [TeeLogs].
+// The ReplaceAttr of the options applies to the copy, after that of next.
 //
 // If next is slog's built-in handler, add attributes after wrapping it: it is replaced by one with the same format,
 // because it would deadlock inside a default logger.
@@ -34,38 +35,53 @@ func NewLogHandler(next slog.Handler, options *slog.HandlerOptions) slog.Handler
 		flags := log.Flags()
 		next = builtinHandler{levels: next, flags: flags, out: log.New(log.Writer(), log.Prefix(), flags&^(log.Lshortfile|log.Llongfile))}
 	}
-	format := recordFormat{unfolds: true}
-	switch next.(type) {
-	case builtinHandler:
-	case *slog.TextHandler:
-		format.adopt(next)
-	case *slog.JSONHandler:
-		format.adopt(next)
-		format.marshals = true
-	default:
-		format.marshals = true
-		hasOpaqueLogHandler.CompareAndSwap(false, options == nil)
+	format, isKnown := formatOf(next)
+	if !isKnown {
+		hasOpaqueLogHandler.Store(true)
+		return next
 	}
 	if options != nil && options.ReplaceAttr != nil {
-		format.replace = options.ReplaceAttr
+		format.replace = chain(format.replace, options.ReplaceAttr)
 	}
 	return captureHandler{next, format}
 }
 
-// adopt reads the redaction of slog's JSON or text handler, which has no method that returns it.
-func (f *recordFormat) adopt(handler slog.Handler) {
-	// A later version of Go may have other fields.
-	defer func() {
-		if recover() != nil {
-			hasOpaqueLogHandler.Store(true)
-		}
-	}()
+// formatOf returns a format that hides everything that the handler hides, if that is known.
+func formatOf(handler slog.Handler) (format recordFormat, isKnown bool) {
+	format.unfolds = true
+	switch handler.(type) {
+	case builtinHandler:
+		return format, true
+	case *slog.TextHandler:
+	case *slog.JSONHandler:
+		format.marshals = true
+	default:
+		return format, false
+	}
+	// No method returns the redaction. If a later version of Go has other fields, the handler is unknown.
+	defer func() { _ = recover() }()
 	fields := reflect.ValueOf(handler).Elem()
 	read := func(name string) any {
 		field := fields.FieldByName(name)
 		return reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem().Interface()
 	}
-	f.replace, f.groups = read("opts").(slog.HandlerOptions).ReplaceAttr, read("groups").([]string)
+	format.replace, format.groups = read("opts").(slog.HandlerOptions).ReplaceAttr, read("groups").([]string)
+	return format, true
+}
+
+type replaceAttr = func(groups []string, attr slog.Attr) slog.Attr
+
+// chain applies both functions. Programs often pass the same one twice, which may not accept its own result.
+func chain(first, second replaceAttr) replaceAttr {
+	// Functions are not comparable, and reflect doesn't distinguish the closures of one function.
+	if first == nil || *(*unsafe.Pointer)(unsafe.Pointer(&first)) == *(*unsafe.Pointer)(unsafe.Pointer(&second)) {
+		return second
+	}
+	return func(groups []string, attr slog.Attr) slog.Attr {
+		attr = first(groups, attr)
+		attr.Value = attr.Value.Resolve()
+		return second(groups, attr)
+	}
 }
 
 type captureHandler struct {
@@ -148,7 +164,7 @@ func (h builtinHandler) WithGroup(name string) slog.Handler {
 
 // recordFormat formats records as "LEVEL message key=value".
 type recordFormat struct {
-	replace func([]string, slog.Attr) slog.Attr
+	replace replaceAttr
 	// Whether a string with several lines, such as a stack trace, follows the record instead of being quoted.
 	unfolds bool
 	// Whether structs are shown as JSON, which hides the fields that a JSON handler hides.

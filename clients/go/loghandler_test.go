@@ -1,6 +1,7 @@
 package corndogs
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"log"
@@ -8,6 +9,9 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/catalystcommunity/corndogs/clients/go/internal/tasklogs"
+	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
 func TestWrappedBuiltinHandlerAsDefaultKeepsItsOutputWithoutDeadlock(t *testing.T) {
@@ -57,16 +61,47 @@ func TestEnabledCaptureWithoutLogHandlerWarnsAndInvalidModeFails(t *testing.T) {
 	}
 }
 
-func TestWrappingAnUnknownHandlerWithoutItsOptionsWarns(t *testing.T) {
+// masking returns options that replace each occurrence of secret in a string.
+func masking(secret string) *slog.HandlerOptions {
+	return &slog.HandlerOptions{ReplaceAttr: func(_ []string, attr slog.Attr) slog.Attr {
+		return slog.String(attr.Key, strings.ReplaceAll(attr.Value.String(), secret, "***"))
+	}}
+}
+
+func TestWrappedUnknownHandlerIsNotCapturedAndWarns(t *testing.T) {
 	t.Cleanup(func() { hasOpaqueLogHandler.Store(false) })
-	for _, options := range []*slog.HandlerOptions{{}, nil} {
+	for _, options := range []*slog.HandlerOptions{nil, {}, masking("other")} {
+		hasOpaqueLogHandler.Store(false)
 		var out strings.Builder
-		logger := slog.New(NewLogHandler(struct{ slog.Handler }{slog.NewTextHandler(&out, nil)}, options))
+		logger := slog.New(NewLogHandler(struct{ slog.Handler }{slog.NewTextHandler(&out, masking("hunter2"))}, options))
+		job := &Job{log: tasklogs.New(nil, true).Open(wire.Lease{})}
+		logger.InfoContext(context.WithValue(t.Context(), jobKey{}, job), "signed in", "password", "hunter2")
+		if !job.log.IsEmpty() || !strings.Contains(out.String(), "password=***") {
+			t.Errorf("options %v: the record was stored, or is missing in %q", options, out.String())
+		}
 		worker := NewWorker(&Client{config: Config{Logger: logger}, warned: &warnings{}}, TaskLogs(LogsAll))
 		worker.handlers = []*handler{{}}
-		if _, err := worker.newLogSender(); err != nil || strings.Contains(out.String(), "redacts") != (options == nil) {
+		if _, err := worker.newLogSender(); err != nil || !strings.Contains(out.String(), "TeeLogs") {
 			t.Errorf("options %v: got %v, %q", options, err, out.String())
 		}
+	}
+}
+
+func TestCopyAppliesTheReplaceAttrOfBothTheHandlerAndTheOptions(t *testing.T) {
+	var record slog.Record
+	record.Add("login", "ann:hunter2")
+	handler := NewLogHandler(slog.NewTextHandler(io.Discard, masking("hunter2")), masking("ann"))
+	if got := handler.(captureHandler).format.text(record); got != "INFO  login=***:***" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestCopyAppliesASharedReplaceAttrOnce(t *testing.T) {
+	var record slog.Record
+	record.Add("stars", "*")
+	options := masking("*")
+	if got := NewLogHandler(slog.NewTextHandler(io.Discard, options), options).(captureHandler).format.text(record); got != "INFO  stars=***" {
+		t.Errorf("got %q", got)
 	}
 }
 

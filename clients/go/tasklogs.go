@@ -49,8 +49,8 @@ func (w *Worker) newLogSender() (*tasklogs.Sender, error) {
 	case !hasLogHandler.Load():
 		w.client.warnOnce(source + " enables task logs, but no logger captures them; set one up with " + captureFunctions)
 	case hasOpaqueLogHandler.Load():
-		w.client.warnOnce("task logs include values that the handler inside corndogs.NewLogHandler redacts; use NewJSONHandler, " +
-			"NewTextHandler or TeeLogs instead, or pass that handler's options, which are empty if it redacts nothing")
+		w.client.warnOnce("corndogs.NewLogHandler captures only slog's own handlers, because any other may redact values; " +
+			"put middleware around it, or give the handler the output of corndogs.TeeLogs")
 	}
 	return tasklogs.New(w.client.nodes, mode == LogsAll), nil
 }
