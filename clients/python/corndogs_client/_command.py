@@ -138,7 +138,6 @@ def _add_process_options(parser: argparse.ArgumentParser) -> None:
         metavar="MIB",
         help="replace a process whose resident memory exceeds this many MiB after a task",
     )
-    group.add_argument("--parent", type=int, help=argparse.SUPPRESS)
     group.add_argument("--lifeline", type=int, help=argparse.SUPPRESS)
     group.add_argument("--channel", type=int, help=argparse.SUPPRESS)
     group.add_argument("--stack-channel", type=int, help=argparse.SUPPRESS)
@@ -170,7 +169,7 @@ def run_worker(
         # Show the output of tasks immediately, even in a file or a pipe.
         sys.stdout.reconfigure(line_buffering=True)
     workers = 1 if pool else options.processes or 1
-    if options.lifeline is None and options.parent is None and (workers > 1 or options.reload):
+    if options.lifeline is None and (workers > 1 or options.reload):
         logs.log_to_stderr(with_others=True)
         sys.exit(_supervise(command, workers, options))
     code = _work(options, load_app, pool)
@@ -252,8 +251,6 @@ def _work(options: argparse.Namespace, load_app: Callable[[], App], pool: PoolOp
             _serve_health(options.health_port, worker.health)
     except (ValueError, OSError) as error:
         return _report_rejection(error)
-    if options.parent is not None:
-        parent.watch_pid(options.parent)
     try:
         return asyncio.run(_run(worker, parent, changes, ProcessPool(worker._link, pool) if pool else None))
     except errors.CorndogsError as error:

@@ -38,7 +38,7 @@ class TryFailed(Exception):
         self.details = details
         self.retry_after = retry_after
         self.reason = reason
-        """Empty if the failure comes from the network, or from a released server."""
+        """Empty if the failure comes from the network."""
 
 
 class TransportFailed(TryFailed):

@@ -221,12 +221,7 @@ class Client(Messaging):
         Given (queue, unique key), returns the live task with that key, or else the one that finished last.
         """
         request = looking_pb2.GetTaskRequest(**target_fields(uuid), with_kept_payload=True)
-        try:
-            answer = await self._nodes.call("GetTask", request, pb.GetTaskResponse, changes=False)
-        except errors.InvalidArgument as error:
-            if request.unique_key and str(error).startswith("uuid"):
-                raise errors.too_old("lookups by unique key") from None
-            raise
+        answer = await self._nodes.call("GetTask", request, pb.GetTaskResponse, changes=False)
         return wire.task(answer.task, status=answer.status) if answer.HasField("task") else None
 
     async def rerun(
@@ -241,7 +236,7 @@ class Client(Messaging):
         request = looking_pb2.RerunTaskRequest(uuid=wire.uuid_of(task))
         if payload is not None:
             request.payload = scalars.payload(payload, codec or self._codec)
-        answer = await self._call_since_6("RerunTask", request, pb.SubmitTaskResponse, key=idempotency_key)
+        answer = await self._nodes.call("RerunTask", request, pb.SubmitTaskResponse, key=idempotency_key)
         return wire.task(answer.task, existing=answer.existing, submitted=True)
 
     async def result(

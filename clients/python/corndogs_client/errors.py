@@ -3,15 +3,12 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from . import _legacy
 from ._status import Code
 
 if TYPE_CHECKING:
     import grpc
 
-NOT_ASKED_FOR = (
-    "the task completed, but no result was stored: it was submitted without keep_result=True, or the server is too old"
-)
+NOT_ASKED_FOR = "the task completed, but no result was stored: it was submitted without keep_result=True"
 
 
 class CorndogsError(Exception):
@@ -155,13 +152,6 @@ _BY_CODE: dict[Code, type[CorndogsError]] = {
 
 def of(code: Code, message: str, fenced: bool, reason: str = "") -> CorndogsError:
     """The error for a gRPC code. `fenced`: the request named an attempt."""
-    reason = reason or _legacy.reason(code, message)
     if fenced and code is Code.FAILED_PRECONDITION and reason != "cluster_version":
         return LeaseLost(message, code, reason)
     return _BY_CODE.get(code, CorndogsError)(message, code, reason)
-
-
-def too_old(feature: str) -> FailedPrecondition:
-    """Returns the error for a request whose fields the server has ignored."""
-    message = f"the server is too old to support {feature}; upgrade all nodes"
-    return FailedPrecondition(message, Code.FAILED_PRECONDITION, "cluster_version")

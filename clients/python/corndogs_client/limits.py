@@ -142,9 +142,7 @@ class Limits:
             unlimited_tiers=map(_key, _texts(unlimited_tiers)),
             **without_none(smooth=smooth, count_from_end=count_from_end),
         )
-        stored = _limits(await self._change("SetLimit", limits_pb2.SetLimitRequest(limit=limit)))[0]
-        _check_known(limit, stored)
-        return stored
+        return _limits(await self._change("SetLimit", limits_pb2.SetLimitRequest(limit=limit)))[0]
 
     async def remove(self, name: str) -> bool:
         """Removes a limit, which immediately unblocks its tasks. Returns whether it existed."""
@@ -155,7 +153,7 @@ class Limits:
         """Returns a limit with the usage of up to `keys` keys, or of exactly `key`. None if it doesn't exist."""
         if key is None:
             return next(iter(await self._get(name, keys)), None)
-        # An older server only searches for keys that contain the text.
+        # For an empty key, the server returns the other keys too.
         for limit in await self._get(name, 1000, _key(key)):
             return replace(limit, uses=tuple(use for use in limit.uses if use.key == _key(key)))
         return None
@@ -189,22 +187,8 @@ class Limits:
         return await self._nodes.call(method, request, limits_pb2.GetLimitsResponse)
 
     async def _get(self, name: str, keys: int, key: str = "") -> tuple[Limit, ...]:
-        request = limits_pb2.GetLimitsRequest(name=name, max_keys=keys, key=key, find=key)
+        request = limits_pb2.GetLimitsRequest(name=name, max_keys=keys, key=key)
         return _limits(await self._nodes.call("GetLimits", request, limits_pb2.GetLimitsResponse, changes=False))
-
-
-def _check_known(wanted: limits_pb2.Limit, stored: Limit) -> None:
-    """Raises an error if an older server ignored a property."""
-    given = {
-        "smooth": wanted.smooth,
-        "count_from_end": wanted.count_from_end,
-        "tiers": max(wanted.tiers.values(), default=-1) >= 0,
-    }
-    if names := ", ".join(name for name, is_given in given.items() if is_given and not getattr(stored, name)):
-        raise errors.FailedPrecondition(
-            f"the server is too old to support {names}; the other properties of limit {stored.name} were applied",
-            Code.FAILED_PRECONDITION,
-        )
 
 
 def _limits(answer: limits_pb2.GetLimitsResponse) -> tuple[Limit, ...]:

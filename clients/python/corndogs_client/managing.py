@@ -15,6 +15,7 @@ from ._protocol import queue_settings, scalars, wire
 from ._protocol.dataclass_mapping import to_dataclass
 from ._protocol.queue_settings import QueueOptions, without_none
 from ._runtime import tracing
+from ._status import Code
 from ._transport.nodes import Nodes
 from .codec import Codec
 from .looking import (
@@ -129,7 +130,6 @@ class Queues:
             pause_reason=pause_reason,
         )
         answer = await self._nodes.call("SetQueue", request, queues_pb2.SetQueueResponse)
-        queue_settings.check_known(request, answer.settings)
         return to_dataclass(QueueSettings, answer.settings)
 
     async def pause(self, queue: str, duration: timedelta | None = None, *, reason: str | None = None) -> None:
@@ -330,10 +330,6 @@ class Tasks:
         )
         while True:
             answer = await self._nodes.call("ListTasks", request, pb.ListTasksResponse, changes=False)
-            if (wanted.statuses or wanted.unique_key or order != "uuid") and "task_statuses" not in answer.capabilities:
-                raise errors.too_old("status, unique_key and order")
-            if wanted.stage and "stages" not in answer.capabilities:
-                raise errors.too_old("stage")
             for listed in answer.tasks:
                 yield to_dataclass(ListedTask, listed)
             request.page_token = answer.next_page_token
@@ -434,7 +430,8 @@ class Tasks:
         request = looking_pb2.ListTasksRequest(filter=looking_pb2.TaskFilter(queue=queue, uuids=[str(UUID(int=0))]))
         answer = await self._nodes.call("ListTasks", request, pb.ListTasksResponse, changes=False)
         if "strict_bulk" not in answer.capabilities:
-            raise errors.too_old("bulk changes")
+            message = "the server is too old to support bulk changes; upgrade all nodes"
+            raise errors.FailedPrecondition(message, Code.FAILED_PRECONDITION, "cluster_version")
 
     async def dead(self, queue: str = "") -> tuple[DeadCause, ...]:
         """Groups the dead tasks of one queue, or of all queues, by cause. The most recent cause comes first."""

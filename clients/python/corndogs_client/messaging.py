@@ -13,10 +13,9 @@ from ._protocol import scalars, wire
 from ._runtime.event_loops import now
 from ._runtime.warn_once import warn_once
 from ._serialization.values import VALUES
-from ._status import Code
 from ._steps import step_values
 from .codec import Codec
-from .errors import CorndogsError, TaskFailed
+from .errors import TaskFailed
 from .model import Submit, Task
 
 Target = Task | str | UUID | tuple[str, str]
@@ -87,7 +86,7 @@ class Messaging:
         """
         target = {"submit": wire.submit(task, self._codec)} if isinstance(task, Submit) else target_fields(task)
         request = pb.SendMessageRequest(topic=topic, value=VALUES.encode(value), **target)
-        sent = await self._call_since_6("SendMessage", request, pb.SendMessageResponse, key=idempotency_key)
+        sent = await self._nodes.call("SendMessage", request, pb.SendMessageResponse, key=idempotency_key)
         if not sent.uuid:
             raise TaskFailed(
                 f"cannot send to {topic!r}: task {request.uuid or task} has finished or does not exist", ""
@@ -141,16 +140,7 @@ class Messaging:
         return step_values.codec(kind).decode_strictly(step.value or b"null")
 
     async def _get_step(self, request: steps_pb2.GetStepRequest, **options: Any) -> Any:
-        return await self._call_since_6("GetStep", request, steps_pb2.GetStepResponse, changes=False, **options)
-
-    async def _call_since_6(self, method: str, *arguments: Any, **options: Any) -> Any:
-        try:
-            return await self._nodes.call(method, *arguments, **options)
-        except CorndogsError as error:
-            if error._code is not Code.UNIMPLEMENTED:
-                raise
-            message = f"{method} is not available; it requires cluster version 6: {error}"
-            raise CorndogsError(message, error._code, error.reason) from None
+        return await self._nodes.call("GetStep", request, steps_pb2.GetStepResponse, changes=False, **options)
 
     def _patience_s(self, until: float | None) -> float:
         """Returns how long to retry for a caller whose deadline is `until`."""

@@ -138,10 +138,10 @@ class Task(_Origin):
     """Whether the task was canceled, and is still live so that its handler can compensate."""
     status: str = field(default="", compare=False)
     """scheduled, blocked, waiting, running, retrying, suspended, dead, completed, canceled or expired. Set only by
-    `Client.get` and `Tasks.list`, unless the server is too old."""
+    `Client.get` and `Tasks.list`."""
     stage: str = ""
     """The state in which the task waits for its workers, or from which it was claimed if it is running, dead or
-    finished. With a server before 0.7.0, it is set only in a worker."""
+    finished."""
 
     def decode(self, codec: Codec[T] = JSON) -> T:
         """Decodes the payload with a codec."""

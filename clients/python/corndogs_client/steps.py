@@ -240,7 +240,6 @@ class Steps:
 
     async def _publish(self, name: str, value: Any, reply_to: str, blocks: bool) -> None:
         journal = self._journal()
-        journal.require_recovery("job.publish")
         journal.reserve(name)
         data = step_values.encode_for_clients(name, value)
         request = SaveStepRequest(name=name, value=data, is_published=not reply_to, reply_to=reply_to)
@@ -248,7 +247,6 @@ class Steps:
 
     async def _patched(self, name: str, blocks: bool) -> bool:
         journal = self._journal()
-        journal.require_recovery("job.patched")
         request = SaveStepRequest(name=name, value=b"false" if journal.names.is_replaying else b"true", is_marker=True)
         return bool(step_values.decode_saved(self.task.uuid, await _write(journal, request, blocks), bool))
 

@@ -17,15 +17,12 @@ from corndogs_client import (
     Claim,
     Client,
     CorndogsError,
-    FailedPrecondition,
     InvalidArgument,
     Retry,
     Submit,
     SyncClient,
     current_job,
 )
-from corndogs_client._proto import queues_pb2
-from corndogs_client._protocol.queue_settings import check_known
 from pytest_corndogs import corndogs
 
 __all__ = ["corndogs"]
@@ -290,9 +287,3 @@ def test_the_page_does_what_it_says(corndogs, tmp_path, monkeypatch):
     [use] = known["limits"].get("user-tokens").uses
     assert (use.key, use.amount, use.spent) == ("acme/ann", 500_000, 1200)
     assert known["app"].client.get(task).attempt == 2
-
-
-def test_settings_that_an_earlier_server_drops_are_no_success():
-    request = queues_pb2.SetQueueRequest(queue="mail", paused=True, pause_for=600, order_by=["account"], time_limit=9)
-    with pytest.raises(FailedPrecondition, match="too old to support order_by, pause_for, time_limit"):
-        check_known(request, queues_pb2.QueueSettings(queue="mail", paused=True))

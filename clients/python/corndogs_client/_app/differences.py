@@ -13,7 +13,7 @@ PROGRAM = "corndogs.owner"
 """The metadata key that identifies the program that created a schedule, by its module and some of its functions. The
 server doesn't copy it to tasks."""
 RELEASED_PROGRAM = "program"
-"""The key that earlier versions use instead."""
+"""The key in schedules that earlier versions stored."""
 _DEFAULT_CAP_S = 365 * 86_400
 
 
@@ -48,7 +48,7 @@ def _backoff(backoff: Any) -> str:
     return f"{backoff.initial}s to {cap}s, factor {factor} %, jitter {backoff.jitter_percent} %"
 
 
-def schedule_differences(current: pb.Schedule, wanted: pb.Schedule | pb.PutScheduleRequest) -> Iterator[str]:
+def schedule_differences(current: pb.Schedule, wanted: pb.Schedule) -> Iterator[str]:
     """Yields the options that would change, with their current values."""
     old, new = _options(current), _options(wanted)
     for name in {**new, **old}:
@@ -56,7 +56,7 @@ def schedule_differences(current: pb.Schedule, wanted: pb.Schedule | pb.PutSched
             yield f"{name}={new.get(name, 'unset'):.200} (now {old.get(name, 'unset'):.200})"
 
 
-def _options(schedule: pb.Schedule | pb.PutScheduleRequest) -> dict[str, str]:
+def _options(schedule: pb.Schedule) -> dict[str, str]:
     options: dict[str, Any] = {
         "cron": schedule.cron,
         "time_zone": schedule.time_zone or "UTC",

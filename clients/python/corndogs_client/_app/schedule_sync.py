@@ -8,9 +8,8 @@ from typing import Any
 from .._proto import schedules_pb2 as pb
 from .._protocol.wire import FUNCTION
 from .._runtime.event_loops import run_blocking
-from .._status import Code
 from ..app import OWNER, App, Every
-from ..errors import CorndogsError, InvalidArgument
+from ..errors import InvalidArgument
 from ..looking import Schedule
 from ..model import Submit
 from .differences import PROGRAM, RELEASED_PROGRAM, queue_differences, schedule_differences
@@ -39,16 +38,14 @@ def put(app: App, *, is_tried: bool = False, takes_over: bool = False) -> Iterat
             f"them over with: {command}"
         )
     checked = _check(app)
-    if checked is None and not is_tried:
-        _check_by_saving(app)
     yield from _put_queues(app, is_tried)
     for every in app.schedules.values():
         there.pop(every.name, None)
         zone = every.time_zone or "UTC"
         if is_tried:
-            yield _preview(app, every, checked[every.name] if checked else _request(app, every))
+            yield _preview(app, every, checked[every.name])
             continue
-        done = _put(app, every, every.name)
+        done = _put(app, every)
         following = f"next {done.next_tick:%Y-%m-%d %H:%M} UTC" if done.next_tick else "never"
         yield f"{every.name}: {every.cron} {zone}, {'paused' if done.paused else following}"
     for name in there:
@@ -58,8 +55,6 @@ def put(app: App, *, is_tried: bool = False, takes_over: bool = False) -> Iterat
         if not is_tried:
             app.client.schedules.delete(name)
         yield f"{'would delete' if is_tried else 'deleted'} {name}"
-    if checked is None and is_tried:
-        yield "the schedules were not validated, because this server is too old to do so without saving them"
 
 
 def _put_queues(app: App, is_tried: bool) -> Iterator[str]:
@@ -72,7 +67,7 @@ def _put_queues(app: App, is_tried: bool) -> Iterator[str]:
             yield f"queue {queue}: " + ", ".join(f"{name}={value}" for name, value in settings.items())
 
 
-def _preview(app: App, every: Every, wanted: pb.Schedule | pb.PutScheduleRequest) -> str:
+def _preview(app: App, every: Every, wanted: pb.Schedule) -> str:
     current = _read(app, "GetSchedule", pb.GetScheduleRequest(name=every.name), pb.GetScheduleResponse)
     if not current.name:
         return f"would add {every.name}: {every.cron} {every.time_zone or 'UTC'}"
@@ -92,8 +87,8 @@ def _request(app: App, every: Every) -> pb.PutScheduleRequest:
     return app.client.schedules._calls._request(every.name, every.cron, task, every.time_zone, False, every.missed)
 
 
-def _check(app: App) -> dict[str, pb.Schedule] | None:
-    """Returns the schedules as the server would save them, or None if it is too old to report that."""
+def _check(app: App) -> dict[str, pb.Schedule]:
+    """Returns the schedules as the server would save them."""
     checked = {}
     for every in app.schedules.values():
         request = pb.CheckScheduleRequest(schedule=_request(app, every))
@@ -101,26 +96,7 @@ def _check(app: App) -> dict[str, pb.Schedule] | None:
             checked[every.name] = _read(app, "CheckSchedule", request, pb.CheckScheduleResponse)
         except InvalidArgument as error:
             raise InvalidArgument(f"schedule {every.name}: {error}", error._code) from None
-        except CorndogsError as error:
-            if error._code == Code.UNIMPLEMENTED:
-                return None
-            raise
     return checked
-
-
-def _check_by_saving(app: App) -> None:
-    """Has an older server validate each schedule, as a paused schedule with a temporary name. If this is interrupted,
-    the next run deletes that schedule.
-    """
-    name = f"{app.name}.(being checked)"
-    try:
-        for every in app.schedules.values():
-            try:
-                _put(app, every, name, paused=True)
-            except InvalidArgument as error:
-                raise InvalidArgument(f"schedule {every.name}: {error}", error._code) from None
-    finally:
-        app.client.schedules.delete(name)
 
 
 def _template(app: App, every: Every) -> Submit:
@@ -131,18 +107,16 @@ def _template(app: App, every: Every) -> Submit:
     return replace(every.task, metadata={**every.task.metadata, PROGRAM: program})
 
 
-def _put(app: App, every: Every, name: str, paused: bool | None = None) -> Schedule:
+def _put(app: App, every: Every) -> Schedule:
     task = _template(app, every)
-    return app.client.schedules.put(
-        name, every.cron, task, time_zone=every.time_zone, missed=every.missed, paused=paused
-    )
+    return app.client.schedules.put(every.name, every.cron, task, time_zone=every.time_zone, missed=every.missed)
 
 
 def _is_own(app: App, schedule: Schedule) -> bool:
     """Whether this program created a schedule: it came from the same module, with mostly the same functions."""
     metadata: Mapping[str, str] = schedule.task.metadata
     if (program := metadata.get(PROGRAM, metadata.get(RELEASED_PROGRAM))) is None:
-        # Earlier versions don't record the program.
+        # Schedules that earlier versions stored name no program.
         return (
             schedule.name in {every.name for every in app.schedules.values()} or metadata.get(FUNCTION) in app.functions
         )

@@ -21,11 +21,7 @@ class StartedTask(NamedTuple):
     message: pb.Task
     steps: Sequence[Step]
     open_waits: Sequence[str]
-    has_recovery: bool
-    has_order: bool
-    has_strict_cancel: bool = False
-    has_log: bool = False
-    has_stages: bool = False
+    has_log: bool
 
 
 class Start(NamedTuple):

@@ -111,17 +111,7 @@ class ProcessPool:
             process.tasks = tasks
             self._process_of.update((held.task.uuid, process) for held in tasks)
             started = [
-                messages.StartedTask(
-                    held.message,
-                    held.steps,
-                    held.open_waits,
-                    held.has_recovery,
-                    held.has_order,
-                    held.has_strict_cancel,
-                    held.log is not None,
-                    held.has_stages,
-                )
-                for held in tasks
+                messages.StartedTask(held.message, held.steps, held.open_waits, held.log is not None) for held in tasks
             ]
             process.send(messages.Start(started, tasks[0].batch is not None))
             for position, held in enumerate(tasks):

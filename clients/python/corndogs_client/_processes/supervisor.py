@@ -143,10 +143,6 @@ class ParentWatcher:
         os.set_inheritable(lifeline, False)
         threading.Thread(target=self._read, args=[lifeline], name="corndogs-lifeline", daemon=True).start()
 
-    def watch_pid(self, pid: int) -> None:
-        """A supervisor before 0.4.0 passes its id instead, and may still run after the package has been upgraded."""
-        _look(lambda: os.getppid() != pid, lambda: os.kill(os.getpid(), signal.SIGTERM))
-
     def _read(self, lifeline: int) -> None:
         is_open = True
         while is_open:

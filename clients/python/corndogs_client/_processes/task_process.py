@@ -183,12 +183,7 @@ class _ForwardedTask(HeldTask):
         super().__init__(task.message, process.handler.policy, process)
         # The worker has already checked the expiry.
         self.start_by = math.inf
-        self.steps, self.open_waits, self.has_recovery = task.steps, task.open_waits, task.has_recovery
-        self.has_order, self.has_strict_cancel, self.has_stages = (
-            task.has_order,
-            task.has_strict_cancel,
-            task.has_stages,
-        )
+        self.steps, self.open_waits = task.steps, task.open_waits
         self.position = position
         self.is_reported = False
         self._task_process = process

@@ -4,9 +4,7 @@ from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import Any, TypedDict
 
-from .. import errors
 from .._proto import queues_pb2
-from .._status import Code
 from ..model import RateLimit, RetryBackoff
 from . import scalars
 
@@ -90,31 +88,6 @@ def _rate_limit(limit: RateLimit) -> queues_pb2.RateLimit:
     if limit.per.microseconds:
         raise ValueError(f"rate_limit.per: must be whole seconds, got {limit.per}")
     return queues_pb2.RateLimit(amount=limit.amount, per=int(limit.per.total_seconds()))
-
-
-def check_known(request: queues_pb2.SetQueueRequest, settings: queues_pb2.QueueSettings) -> None:
-    """Raises an error if an older server ignored a setting: tasks would run out of order, or a pause would never
-    end.
-    """
-    dropped = {
-        "acceptable_wait": request.acceptable_wait and not settings.acceptable_wait,
-        "dead_retention": request.dead_retention > 0 and not settings.dead_retention,
-        "due_order": request.due_order and not settings.due_order,
-        "fair": request.fair and not settings.fair,
-        "max_bytes": request.max_bytes > 0 and not settings.max_bytes,
-        "max_waiting_per_group": request.max_waiting_per_group > 0 and not settings.max_waiting_per_group,
-        "order_by": any(request.order_by) and not settings.order_by,
-        "pause_for": request.pause_for and not settings.paused_until,
-        "payload_retention": request.payload_retention > 0 and not settings.payload_retention,
-        "rate_limit": request.HasField("rate_limit")
-        and (not settings.rate_limit.amount if request.rate_limit.amount > 0 else settings.max_claims_per_s),
-        "time_limit": request.time_limit and not settings.time_limit,
-    }
-    if names := ", ".join(name for name, is_dropped in dropped.items() if is_dropped):
-        raise errors.FailedPrecondition(
-            f"the server is too old to support {names}; the other settings of queue {request.queue} were applied",
-            Code.FAILED_PRECONDITION,
-        )
 
 
 def without_none(**fields: Any) -> dict[str, Any]:

@@ -55,15 +55,9 @@ class Attempt:
     steps: Sequence[Step] = ()
     open_waits: Sequence[str] = ()
     cancellation: Cancellation = field(default_factory=Cancellation)
-    has_recovery: bool = True
-    """Whether the server has the capability `step_recovery`."""
     handles_cancel: HandlesCancel = False
     fallback_max_attempts: int = 0
-    has_order: bool = True
-    """Whether it has `step_order`."""
     time_limit: timedelta | None = None
-    has_strict_cancel: bool = True
-    """Whether it has `strict_cancel`."""
 
 
 class Journal:
@@ -79,7 +73,7 @@ class Journal:
         """Whether the server has reset the task's count of failures."""
         self.order = Order(self.values, self.names)
         self.cancel_state = CancelState()
-        self.is_strict = attempt.handles_cancel == "strict" and attempt.has_order
+        self.is_strict = attempt.handles_cancel == "strict"
         self.polled_at = now()
         self.is_polling = False
         self.interruption: Suspended | None = None
@@ -96,18 +90,10 @@ class Journal:
             self.names.ask(marker)
         if BRANCHES in self.values:
             self.order.release_cancellation(self.values[BRANCHES].number)
-        if attempt.handles_cancel and not attempt.has_recovery:
-            self.warn("handles_cancel has no effect until the cluster version is 6")
-        elif attempt.handles_cancel == "strict" and not self.is_strict:
-            self.warn('handles_cancel="strict" raises Canceled only once until the cluster version is 7')
 
     def warn(self, text: str) -> None:
         """Logs a warning once for each function."""
         warn_once(f"{self.attempt.task.metadata.get(FUNCTION, self.attempt.task.queue)}: {text}")
-
-    def require_recovery(self, operation: str) -> None:
-        if not self.attempt.has_recovery:
-            raise StepError(f"{operation} requires cluster version 6; upgrade all nodes, and then requeue the task")
 
     @property
     def enclosing_step(self) -> str:
@@ -121,22 +107,19 @@ class Journal:
 
     def on_cancel(self, defers: bool = False) -> "steps_pb2.OnCancel":
         """Returns how the caller's next operation responds to the task's cancellation."""
-        if not self.attempt.handles_cancel or not self.attempt.has_recovery:
+        if not self.attempt.handles_cancel:
             return steps_pb2.ON_CANCEL_STOP
         if defers or deferring_cancel.get() is self or self.enclosing_step:
             return steps_pb2.ON_CANCEL_DEFER
         if self.is_strict:
-            return steps_pb2.ON_CANCEL_STRICT if self.attempt.has_strict_cancel else steps_pb2.ON_CANCEL_ALWAYS
-        is_unaware = self.attempt.has_order and not self.cancel_state.was_raised
-        return steps_pb2.ON_CANCEL_ALWAYS if is_unaware else steps_pb2.ON_CANCEL_RAISE
+            return steps_pb2.ON_CANCEL_STRICT
+        return steps_pb2.ON_CANCEL_RAISE if self.cancel_state.was_raised else steps_pb2.ON_CANCEL_ALWAYS
 
     def keeps_order(self, blocks: bool) -> bool:
         """Whether the caller can wait for its turn. In an event loop, a blocking call would stop the other branches."""
-        return self.attempt.has_order and not self.enclosing_step and not (blocks and branches.current())
+        return not self.enclosing_step and not (blocks and branches.current())
 
     def step_order(self, is_optional: bool = False) -> "steps_pb2.StepOrder":
-        if not self.attempt.has_order:
-            return steps_pb2.STEP_ORDER_NONE
         if is_optional or self.enclosing_step:
             return steps_pb2.STEP_ORDER_OPTIONAL
         return steps_pb2.STEP_ORDER_CONCURRENT if self.order.has_branches else steps_pb2.STEP_ORDER_SEQUENTIAL
@@ -230,7 +213,7 @@ class Journal:
 
     async def caught_before(self, name: str, blocks: bool) -> list[steps_pb2.CaughtError]:
         """Returns the errors that the server must know before the work of this name begins."""
-        if not self.attempt.has_recovery or not self.errors.unreported():
+        if not self.errors.unreported():
             return []
         if not blocks:
             # The error of another branch may be about to end the handler.
@@ -250,8 +233,7 @@ class Journal:
 
     def save(self, request: SaveStepRequest) -> "Future[None]":
         request.order = request.order or self.step_order(is_optional=request.is_marker)
-        request.is_marker &= self.attempt.has_recovery
-        request.has_diverged = self.attempt.has_recovery and self.names.has_diverged
+        request.has_diverged = self.names.has_diverged
         return self.send(pb.WorkAct(save_step=request))
 
     async def write(self, request: SaveStepRequest, blocks: bool) -> Step:
@@ -323,16 +305,13 @@ class Journal:
             return self._poll
 
     def _send_waits(self, request: pb.SuspendTaskRequest) -> "Future[None]":
-        if self.attempt.has_recovery and not self.names.stored.issuperset(wait.name for wait in request.waits):
+        if not self.names.stored.issuperset(wait.name for wait in request.waits):
             request.caught.extend(self.errors.unreported())
         return self.send(pb.WorkAct(suspend=request))
 
     def send(self, act: pb.WorkAct) -> "Future[None]":
         """Sends an operation, and records its response even if the caller is cancelled in the meantime."""
         caught = (*act.begin_step.caught, *act.suspend.caught)
-        if self.is_strict and not self.attempt.has_strict_cancel:
-            for each in caught:
-                each.is_protected = True
         if any(each.HasField("failure") for each in caught):
             self.warn("a step whose error was caught may run again in a replay; run it with job.retrying(…).step")
         if act.HasField("suspend"):

@@ -37,7 +37,7 @@ def enter_uncancelable(journal: Journal) -> None:
         state.is_protected = True
         if _caller_knows(journal) or journal.attempt.cancellation.root in (branches.current(), threading.get_ident()):
             tell_caller(journal)
-    if journal.attempt.has_order and journal.order.operations and not journal.enclosing_step:
+    if journal.order.operations and not journal.enclosing_step:
         journal.errors.protect()
 
 

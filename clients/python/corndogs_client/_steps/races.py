@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 
 from .._proto import corndogs_pb2 as pb
-from .._proto.steps_pb2 import SaveStepRequest, Step
 from ..errors import StepError
 from . import step_values, suspension
 from .journal import Journal
@@ -18,7 +17,7 @@ async def winner(journal: Journal, own: Operation, name: str, waits: Mapping[str
     """Returns once the winner has its value."""
     if not journal.is_final(name):
         await suspension.wait(journal, own, list(waits.values()))
-        await (_decide if journal.attempt.has_order else _decide_for_old_server)(journal, name, waits, own.blocks)
+        await _decide(journal, name, waits, own.blocks)
     if not journal.is_final(name):
         raise StepError(f"first {name!r}: an alternative has the name of an unfinished step; rename it")
 
@@ -40,27 +39,7 @@ async def _decide(journal: Journal, name: str, waits: Mapping[str, pb.Wait], blo
         pb.Wait(name=each.name, timeout=-1, on_cancel=each.on_cancel) if each.HasField("child") else each
         for each in waits.values()
     )
-    await _send(journal, name, pb.SuspendTaskRequest(waits=brief, keeps_lease=True, race=name), blocks)
-
-
-async def _decide_for_old_server(journal: Journal, name: str, waits: Mapping[str, pb.Wait], blocks: bool) -> None:
-    def earliest() -> Step:
-        ended = (step for step in list(journal.values.values()) if step.name in waits)
-        return min(ended, key=lambda step: (step.source != "message", step.number, step.time))
-
-    topics = [wait for wait in waits.values() if wait.topic and not journal.is_final(wait.name)]
-    if topics and earliest().source != "message":
-        await _send(
-            journal,
-            name,
-            pb.SuspendTaskRequest(waits=[pb.Wait(name=earliest().name), *topics], keeps_lease=True),
-            blocks,
-        )
-    value = step_values.encode(name, str, earliest().name)
-    await journal.write(SaveStepRequest(name=name, value=value, is_marker=True), blocks)
-
-
-async def _send(journal: Journal, name: str, request: pb.SuspendTaskRequest, blocks: bool) -> None:
+    request = pb.SuspendTaskRequest(waits=brief, keeps_lease=True, race=name)
     ended = await journal.enter(name, blocks)
     try:
         await journal.confirmed(journal.send(pb.WorkAct(suspend=request)), blocks)

@@ -43,7 +43,6 @@ class StepRun:
         """Returns the step's value, or raises its failure. Runs the function if there is neither."""
         journal = self.journal
         if self.policy is not None:
-            journal.require_recovery("job.retrying")
             journal.check_between_steps(f"retry {self.name!r}")
         self._kind = step_values.type_of(self.call)
         names.check(self.name)
@@ -123,7 +122,7 @@ class StepRun:
     def _failure(self, error: Exception) -> SaveStepRequest | None:
         """Returns the failure to save, or None if the handler gets the original error."""
         journal, attempt = self.journal, self.journal.attempt
-        is_canceling = isinstance(error, Canceled) and attempt.has_recovery and not journal.enclosing_step
+        is_canceling = isinstance(error, Canceled) and not journal.enclosing_step
         if is_canceling:
             retry: StepRetry | None = _UNTIL_CANCELED
         elif self.policy is not None:

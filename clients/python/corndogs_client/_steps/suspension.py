@@ -61,7 +61,7 @@ def _next_event(journal: Journal, own: Operation, is_settled: bool) -> "tuple[Fu
         return call, None
     if journal.order.driver is not own or not is_settled:
         return None, None
-    if journal.has_running_steps and journal.attempt.has_order:
+    if journal.has_running_steps:
         return _poll_if_due(journal)
     if not _may_suspend(journal, own):
         return None, None

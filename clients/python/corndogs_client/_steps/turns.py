@@ -151,7 +151,7 @@ async def raise_canceled(journal: Journal, own: Operation, error: Canceled) -> N
         await journal.join(own.blocks)
     journal.check_open()
     state = journal.cancel_state
-    if not state.was_raised and journal.attempt.has_order and not own.keeps_order and BRANCHES not in journal.values:
+    if not state.was_raised and not own.keeps_order and BRANCHES not in journal.values:
         await _mark_branches(journal, own.blocks)
     if not state.was_raised and BRANCHES in journal.values and (caller := branches.current()):
         tasks = {caller, *_other_tasks(journal)}

@@ -77,7 +77,7 @@ class Waits:
         if timeout is not None and event.name in journal.names.started_children:
             raise StepError(f"the child {event.name!r} has started without a timeout; race it against a Sleep instead")
         is_over = isinstance(event, Sleep) and event.duration <= timedelta(0)
-        if is_over and (not journal.attempt.has_recovery or journal.enclosing_step):
+        if is_over and journal.enclosing_step:
             return None
         async with turns.InProgress(journal, [event.name], self._blocks, is_wait=not isinstance(event, Child)) as own:
             await suspension.wait(journal, own, [request])
@@ -125,7 +125,6 @@ class Waits:
 
     async def start(self, child: Child) -> Child:
         journal, name = self._journal, child.name
-        journal.require_recovery("job.start")
         journal.check_between_steps(f"start {name!r}")
         request = pb.SuspendTaskRequest(waits=[self._request(child)], keeps_lease=True)
         has_begun = self._has_own_value(name) if name in journal.values else name in journal.names.stored
@@ -152,7 +151,6 @@ class Waits:
 
     async def cancel_child(self, child: str) -> bool:
         journal, name = self._journal, f"{child}/cancel"
-        journal.require_recovery("job.cancel_child")
         journal.names.ask(child)
         journal.reserve(name)
         request = pb.Wait(name=name, cancel_child=child, on_cancel=journal.on_cancel(defers=True))
@@ -174,7 +172,7 @@ class Waits:
     def _request(self, event: Alternative, timeout: timedelta | None = None) -> pb.Wait:
         if not isinstance(event, Alternative):
             raise TypeError(f"expected a Signal, Message, Sleep or Child, got {event!r}")
-        journal, has_recovery = self._journal, self._journal.attempt.has_recovery
+        journal = self._journal
         journal.names.ask(event.name)
         if isinstance(event, Message | Child) and event.name in journal.values and not journal.is_final(event.name):
             # A deploy has replaced an unfinished step, which the server drops too.
@@ -184,16 +182,15 @@ class Waits:
         span = event.duration if isinstance(event, Sleep) else timeout
         scalars.check_duration("duration" if request.is_sleep else "timeout", span)
         if span is not None:
-            may_be_immediate = has_recovery and isinstance(event, Sleep | Message)
+            may_be_immediate = isinstance(event, Sleep | Message)
             request.timeout = scalars.timeout(span) if may_be_immediate else max(scalars.seconds(span), 1)
         if isinstance(event, Message):
-            journal.require_recovery("receiving a message")
             names.check(event.topic, "a topic")
             request.topic = event.topic
         if isinstance(event, Child):
             request.child.CopyFrom(wire.submit(event.task, journal.attempt.codec))
             request.child.keep_result = True
-            request.has_own_priority = has_recovery and not isinstance(event.task.priority, DefaultPriority)
+            request.has_own_priority = not isinstance(event.task.priority, DefaultPriority)
         return request
 
     async def _outcomes(self, own: Operation, events: Sequence[Alternative]) -> list[Any]:
@@ -254,7 +251,7 @@ class Waits:
                 # The next task could not decode it either.
                 journal.names.read_signals.add(event.name)
                 raise
-            if not journal.attempt.has_recovery or len(marker.encode()) > names.MAX_NAME_BYTES:
+            if len(marker.encode()) > names.MAX_NAME_BYTES:
                 return value
             if isinstance(event, Child):
                 codec = wire.result_codec(journal.attempt.codec, event.task.metadata.get(wire.FUNCTION, ""))

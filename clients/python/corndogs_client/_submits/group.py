@@ -19,8 +19,6 @@ _MAX_SUBMITS = 100
 # Below the default request size limits of proxies.
 _MAX_BYTES = 256 << 10
 _LARGE_BYTES = _MAX_BYTES // 4
-# How long submits are sent separately after a server has rejected SubmitEach as unknown.
-_UNSUPPORTED_S = 300.0
 
 
 class Pending(Generic[W]):
@@ -61,7 +59,6 @@ class Submitter:
 
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
-        self._unsupported_until = 0.0
 
     async def submit(self, request: pb.SubmitTaskRequest, key: str | None) -> Task:
         """Submits a task. Raises an error from the errors module."""
@@ -73,7 +70,6 @@ class Submitter:
     def _can_share(self, submit: Pending[W]) -> bool:
         return (
             len(submit.data) <= _LARGE_BYTES
-            and submit.began >= self._unsupported_until
             # A shared response has no payloads, and that of an existing task may differ from the request's.
             and not submit.request.unique_key
             # A key that is not a valid header raises an error, which only its own caller should see.
@@ -108,8 +104,6 @@ class Submitter:
             self._nodes.fail_over(answer.address)
             for submit in submits:
                 submit.outcome = answer
-        elif answer.error.code is Code.UNIMPLEMENTED:
-            self._unsupported_until = now() + _UNSUPPORTED_S
 
     def _outcome(self, result: pb.SubmitResult, address: str) -> pb.SubmitResult | Failure:
         if not result.code:

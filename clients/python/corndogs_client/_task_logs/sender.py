@@ -16,7 +16,6 @@ from .._proto import logs_pb2 as pb
 from .._runtime import logs
 from .._runtime.event_loops import now
 from .._runtime.log_throttle import LogThrottle
-from .._status import Code
 from .._transport.nodes import Nodes
 from .attempt_log import AttemptLog, Late, Outcome, Page, Source
 
@@ -28,7 +27,6 @@ _INTERVAL_S = 1.0
 _AFTER_FAILURE_S = 0.01
 _CALL_S = 6.0
 _EXIT_S = 1.0
-_PAUSE_S = 60.0
 _REMIND_S = 300.0
 _MAX_UNSENT_BYTES = 8 << 20
 # Bounds the logs that consist of only a gap or a deletion.
@@ -84,14 +82,12 @@ class Sender:
         self._unsent: dict[AttemptLog, int] = {}
         """With the size of each, oldest first."""
         self._unsent_bytes = 0
-        self._paused_until = 0.0
         self._wake = asyncio.Event()
         self._is_stopping = False
-        self._unsupported_notice, self._error_notice = LogThrottle(float("inf")), LogThrottle(_REMIND_S)
+        self._error_notice = LogThrottle(_REMIND_S)
 
-    def open(self, uuid: str, attempt: int) -> "TaskLog | None":
-        """Returns None while the server doesn't support task logs."""
-        return TaskLog(self, AttemptLog(uuid, attempt)) if now() >= self._paused_until else None
+    def open(self, uuid: str, attempt: int) -> TaskLog:
+        return TaskLog(self, AttemptLog(uuid, attempt))
 
     def write(self, attempt: AttemptLog, source: Source | Late, text: str) -> None:
         logged_at = math.inf
@@ -152,7 +148,7 @@ class Sender:
         """Sends the remaining pages, for at most a second."""
         self._is_stopping = True
         self._wake.set()
-        await asyncio.wait([self._task], timeout=_EXIT_S if self._unsent and now() >= self._paused_until else 0)
+        await asyncio.wait([self._task], timeout=_EXIT_S if self._unsent else 0)
         self._task.cancel()
 
     async def _run(self) -> None:
@@ -172,8 +168,6 @@ class Sender:
 
     async def send(self, only_failed: bool = False) -> bool:
         """Sends each changed log once. Returns False if the server has not stored everything."""
-        if now() < self._paused_until:
-            return False
         with self._lock:
             wanted = [each for each in self._unsent if not only_failed or each.outcome is Outcome.FAILED]
         # A log that has just been sent goes last, so that a flood doesn't starve the others.
@@ -182,8 +176,6 @@ class Sender:
         while writes := self._take(queue):
             rank = _rank(writes[0][0])
             if not await self._call(writes):
-                if now() < self._paused_until:
-                    return False
                 # Logs that the server never stores must not block those of a lower rank.
                 is_stored, queue = False, deque(each for each in queue if _rank(each) > rank)
         return is_stored
@@ -217,8 +209,9 @@ class Sender:
                 "WriteTaskLogs", request, pb.WriteTaskLogsResponse, changes=False, retry_for_s=_CALL_S
             )
         except Exception as error:
-            self._report(error)
-            if not isinstance(error, errors.Unavailable) and now() >= self._paused_until:
+            if self._error_notice.is_due():
+                log.warning("cannot send task logs; retrying: %s", error)
+            if not isinstance(error, errors.Unavailable):
                 for attempt, _, _ in writes:
                     attempt.is_rejected = True
             return False
@@ -233,11 +226,3 @@ class Sender:
                 attempt.free_stored_pages()
                 self._update(attempt)
         return not dropped
-
-    def _report(self, error: Exception) -> None:
-        if isinstance(error, errors.CorndogsError) and error._code in (Code.UNIMPLEMENTED, Code.FAILED_PRECONDITION):
-            self._paused_until = now() + _PAUSE_S
-            if self._unsupported_notice.is_due():
-                log.warning("task logs are not captured until all nodes of the server are upgraded: %s", error)
-        elif self._error_notice.is_due():
-            log.warning("cannot send task logs; retrying: %s", error)

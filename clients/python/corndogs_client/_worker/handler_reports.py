@@ -43,7 +43,7 @@ class HandlerReports:
 
     def reports_stop(self, held: HeldTask) -> bool:
         """Whether heartbeats announce a shutdown. On a stream, the drain does."""
-        return self._session.stream.closed and held.message.reports_handler and self._session.server.knows_abandoned
+        return self._session.stream.closed and held.message.reports_handler
 
     def add(self, held: HeldTask) -> list[HeldTask]:
         """Returns the earlier attempts of its task."""
@@ -59,7 +59,7 @@ class HandlerReports:
     def _running_attempt(self, held: HeldTask) -> int:
         for other in reversed(self._attempts.get(held.task.uuid, ())):
             is_hung = other.is_abandoned and other.is_overdue(event_loops.now())
-            if other.began and not other.is_suspending and not (is_hung and self._session.server.knows_abandoned):
+            if other.began and not other.is_suspending and not is_hung:
                 return other.task.attempt
         return 0
 

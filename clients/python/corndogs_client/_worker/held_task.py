@@ -68,8 +68,6 @@ class HeldTask:
     locally before the server can give the task to another worker.
     """
 
-    has_recovery = has_order = has_strict_cancel = has_stages = False
-    """Whether the server has the capability `step_recovery`."""
     open_waits: Sequence[str] = ()
     saved_at = 0.0
     """When its latest step was saved, which restarts the time limit."""
@@ -173,12 +171,10 @@ class HeldTask:
 
     def add_report(self, act: pb.WorkAct) -> None:
         """Adds the usage and the report about its function to an operation that ends the attempt."""
-        kind = act.WhichOneof("act") or ""
-        if kind != "update" or self.has_stages:
-            request = getattr(act, kind)
-            if used := self.used():
-                request.used.update(used)
-            self.describe(request.handler, self.handler_state)
+        request = getattr(act, act.WhichOneof("act") or "")
+        if used := self.used():
+            request.used.update(used)
+        self.describe(request.handler, self.handler_state)
 
     def begin(self) -> bool:
         """Returns whether the function may run. Must be called just before it starts."""
@@ -248,9 +244,8 @@ class HeldTask:
 
     def attempt(self, codec: Codec[Any]) -> Attempt:
         """Returns what its journal starts with."""
-        options = self.has_recovery, self.policy.handles_cancel, self.policy.max_attempts, self.has_order
-        more = self.policy.time_limit, self.has_strict_cancel
-        return Attempt(self.task, codec, self.steps, self.open_waits, self.cancelled, *options, *more)
+        options = self.policy.handles_cancel, self.policy.max_attempts, self.policy.time_limit
+        return Attempt(self.task, codec, self.steps, self.open_waits, self.cancelled, *options)
 
     def notify(self, is_worker_stopping: bool = False, is_task_canceling: bool = False) -> None:
         """Informs its durable steps, without interrupting its function."""

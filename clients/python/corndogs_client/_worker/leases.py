@@ -10,7 +10,7 @@ from datetime import timedelta
 from functools import partial
 from typing import Any, Protocol
 
-from .. import _legacy, errors
+from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._protocol import wire
 from .._runtime import event_loops, logs
@@ -125,8 +125,6 @@ class Leases:
         return 0 < self.slots.concurrency <= self._abandoned.unhealthy_count
 
     def take(self, message: pb.Task, is_late: bool = False, is_prefetched: bool = False) -> None:
-        # Servers before 0.7.0 report no stage, but the claim has swapped the two states.
-        message.stage = message.stage or message.auto_target_state
         # The task may have arrived at any time since the last check.
         held = HeldTask(message, self._policy, self, self._expiry(self.checked_at))
         self._held[held.task.uuid, held.task.attempt] = held
@@ -136,12 +134,8 @@ class Leases:
         for earlier in self._reports.add(held):
             if not earlier.began and earlier.task.attempt < held.task.attempt:
                 earlier.withdraw()
-        held.has_order = "step_order" in self.session.server.capabilities
-        held.has_strict_cancel = "strict_cancel" in self.session.server.capabilities
-        held.has_recovery = "step_recovery" in self.session.server.capabilities
-        held.has_stages = "stages" in self.session.server.capabilities
         is_late = is_late or held.since < self._doubt_leases_until
-        if is_late or held.task.step_count or _legacy.may_omit_failures(message, self.session.server.capabilities):
+        if is_late or held.task.step_count:
             self.slots.add(held, 0)
             self._spawn(self._load(held, is_late))
         else:
@@ -235,11 +229,9 @@ class Leases:
         return Journal(self.store(held), held.attempt(self._client._codec))
 
     async def _load(self, held: HeldTask, is_late: bool) -> None:
-        server = self.session.server
         try:
-            await server.legacy.count_failures(held.message, server.capabilities, held.policy.batch is not None)
             if held.task.step_count:
-                loaded = await load_steps(server.nodes, held.task.uuid)
+                loaded = await load_steps(self.session.server.nodes, held.task.uuid)
                 held.steps, held.open_waits = list(loaded.steps), [wait.name for wait in loaded.waits]
                 # The values are also empty if the task has just been canceled.
                 is_late = is_late or not any(step.value for step in held.steps)
@@ -255,7 +247,7 @@ class Leases:
         if held.policy.batch is not None and not held.message.failed_attempts:
             held.batch = held.policy.batch
             self.session.notify_free()
-        self.slots.add(held, _ORDERED_LINGER_S if "ordered_queues" in self.session.server.capabilities else math.inf)
+        self.slots.add(held, _ORDERED_LINGER_S if self.session.server.has_ordered_queue else math.inf)
 
     def _run(self, tasks: list[HeldTask]) -> None:
         # Workers with batches have no automatic prefetch.
@@ -297,7 +289,7 @@ class Leases:
                 held.withdraw()
             elif self.log_sender is not None and held.batch is None:
                 held.log = self.log_sender.open(held.task.uuid, held.task.attempt)
-                held.output = held.log.write if held.log else None
+                held.output = held.log.write
         try:
             if tasks := [held for held in tasks if held.state is State.STARTING]:
                 self.runner.start(tasks)

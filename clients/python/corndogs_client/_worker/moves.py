@@ -14,7 +14,7 @@ _FINAL_STATES = ("completed", "canceled", "expired", "dead")
 
 
 def request(task: Task, move: Move, codec: Codec[Any]) -> pb.UpdateTaskRequest:
-    """Builds the fields that every server accepts. Raises an error if the move is invalid."""
+    """Builds the fields that the move specifies. Raises an error if the move is invalid."""
     scalars.check_types({"state": move.state, "priority": move.priority}, {"state": str, "priority": int})
     if not move.state:
         raise ValueError("Move: the state must not be empty")
@@ -31,15 +31,9 @@ def request(task: Task, move: Move, codec: Codec[Any]) -> pb.UpdateTaskRequest:
 
 
 def operation(held: HeldTask, move: Move, codec: Codec[Any]) -> pb.WorkAct:
-    """Builds the operation for the current server. Raises an error if the move is invalid."""
+    """Builds the operation, which also deletes the task's steps. Raises an error if the move is invalid."""
     act = pb.WorkAct(update=request(held.task, move, codec), key=new_key())
-    if held.has_stages:
-        act.update.clear_steps = True
-        act.update.read_signals.SetInParent()
-        act.update.read_signals.names.extend(held.journal.names.read_signals if held.journal else ())
-    elif held.journal or held.steps:
-        raise ValueError(
-            "Move: the next stage would replay this task's durable steps, because the server is too old to delete them; "
-            "upgrade all nodes"
-        )
+    act.update.clear_steps = True
+    act.update.read_signals.SetInParent()
+    act.update.read_signals.names.extend(held.journal.names.read_signals if held.journal else ())
     return act

@@ -58,7 +58,7 @@ def returned(held: HeldTask, result: Any, codec: Codec[Any]) -> pb.WorkAct | Non
         completion = _completed(held.task, None if isinstance(result, Move) else result, codec)
     except Exception as error:
         return raised(held, Rejected(error))
-    if held.has_recovery and (held.journal or held.steps or completion.complete.HasField("next_task")):
+    if held.journal or held.steps or completion.complete.HasField("next_task"):
         completion.complete.read_signals.SetInParent()
         completion.complete.read_signals.names.extend(held.journal.names.read_signals if held.journal else ())
     if (forgotten := tracing.scope().unsubmitted) and not was_canceled:
@@ -105,7 +105,7 @@ def _with_cause(what: str, cause: BaseException) -> RuntimeError:
 def failed(held: HeldTask, error: BaseException) -> pb.WorkAct:
     """Logs the failed attempt. Returns the operation to send to the server."""
     task = held.task
-    if isinstance(error, UnknownWinner) and held.has_recovery:
+    if isinstance(error, UnknownWinner):
         error = Declined(pb.RELEASE_CAUSE_INVALID_ARGUMENTS, error)
     if isinstance(error, Declined):
         log.warning("%s, attempt %d: released for other workers: %s", held, task.attempt, error)
@@ -173,7 +173,7 @@ class Failure:
         """Builds the operation that fails a task."""
         request = pb.FailTaskRequest(**wire.target(held.task), fallback_max_attempts=held.policy.max_attempts)
         request.MergeFrom(self._request)
-        if held.has_recovery and held.journal is not None:
+        if held.journal is not None:
             request.failed_step = held.journal.errors.step_of(self._why)
         if isinstance(self._why, Dead | Rejected) or _is_step_error(self._why):
             request.retry_after = -1

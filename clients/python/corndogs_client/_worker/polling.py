@@ -1,4 +1,4 @@
-"""Claims and changes tasks with unary calls, for servers that don't support streams."""
+"""Claims and changes tasks with unary calls, for connections that don't support streams."""
 
 import asyncio
 import random
@@ -91,7 +91,7 @@ class Poller:
         )
         self._server.has_accepted = True
         if answer.tasks:
-            self._server.announce(answer.capabilities)
+            self._server.has_ordered_queue = "ordered_queues" in answer.capabilities
         # The leases may have started long before the response arrived.
         is_late = retried.is_set() or event_loops.now() - asked > 1
         for task in answer.tasks:

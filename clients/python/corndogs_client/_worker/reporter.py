@@ -113,11 +113,9 @@ class Reporter:
             held.end_log(is_completed=answer is not None and is_success(act))
             if not answer and not act.HasField("release"):
                 _log_loss(held, "no longer exists; abandoning the attempt")
-            elif answer and held.policy.on_dead and act.HasField("fail"):
-                state = answer.state or await self._session.server.legacy.state_after_failure(held.message)
-                if state == "dead":
-                    held.is_in_dead_hook = True
-                    await held.policy.on_dead(held.task, act.fail)
+            elif answer and held.policy.on_dead and act.HasField("fail") and answer.state == "dead":
+                held.is_in_dead_hook = True
+                await held.policy.on_dead(held.task, act.fail)
         except errors.LeaseLost as error:
             _log_loss(held, f"lease lost; abandoning the attempt: {error}")
         except errors.CorndogsError as error:

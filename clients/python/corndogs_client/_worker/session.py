@@ -5,7 +5,7 @@ import functools
 from typing import Literal
 from uuid import uuid4
 
-from .. import _legacy, errors
+from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._runtime import logs
 from .._status import Code
@@ -17,7 +17,6 @@ from .stream import Holder, Response, Server, Stream
 log = logs.logger()
 
 _CLIENT = "python/0.8.0"
-_TOO_OLD = "gather: submitting several tasks on completion is not supported: this server, or another node of its cluster, is too old"
 
 Prefetch = int | Literal["auto"]
 
@@ -52,18 +51,13 @@ class Session:
         self, held: HeldTask, act: pb.WorkAct, timeout_s: float | None = None, sent: Response | None = None
     ) -> pb.WorkAnswer | None:
         """Sends an operation, unless it is `sent`. Returns None if the task is gone, and raises other rejections."""
-        server = self.server
-        timeout_s = server.nodes.retry_for_s if timeout_s is None else timeout_s
-        if act.complete.further_tasks and not await server.legacy.supports("further_tasks", server.capabilities):
-            # Some older servers would silently drop the tasks.
-            raise errors.CorndogsError(_TOO_OLD, Code.UNIMPLEMENTED)
-
+        timeout_s = self.server.nodes.retry_for_s if timeout_s is None else timeout_s
         if sent is None and not self.stream.closed:
             sent = self.stream.act(held, act, timeout_s)
         answer = None if sent is None else await sent
         if answer is None:
             held.drop_stale_guard(act)
-            answer = await self._call(held, act, timeout_s)
+            answer = await self.poller.act(act, timeout_s)
         if answer.code == Code.NOT_FOUND and held.drop_stale_guard(act):
             return await self.send(held, act, timeout_s)
         for warning in answer.warnings:
@@ -71,12 +65,3 @@ class Session:
         if answer.code and answer.code != Code.NOT_FOUND:
             raise errors.of(Code(answer.code), answer.message, True, answer.reason)
         return None if answer.code else answer
-
-    async def _call(self, held: HeldTask, act: pb.WorkAct, timeout_s: float) -> pb.WorkAnswer:
-        try:
-            return await self.poller.act(_legacy.translate(act, held.message, self.server.capabilities), timeout_s)
-        except errors.CorndogsError as error:
-            if error._code is not Code.UNIMPLEMENTED or not act.HasField("release"):
-                raise
-        # The call has failed over to an older node than the claim's.
-        return await self.poller.act(_legacy.translate(act, held.message, ()), timeout_s)

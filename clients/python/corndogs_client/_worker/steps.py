@@ -10,7 +10,6 @@ from .._proto import corndogs_pb2 as pb
 from .._proto.steps_pb2 import Step
 from .._protocol import wire
 from .._runtime import event_loops
-from .._status import Code
 from .._steps.journal import saves_value
 from .._transport.nodes import Nodes
 from ..job import Retry
@@ -49,7 +48,7 @@ class ServerStore:
     async def _suspend(self, request: pb.SuspendTaskRequest) -> Sequence[Step]:
         name = request.race or next((wait.name for wait in request.waits), "")
         request.used.update(self._held.used())
-        if self._held.has_recovery and (progress := self._held.latest_progress) is not None:
+        if (progress := self._held.latest_progress) is not None:
             request.progress.CopyFrom(wire.progress_request(self._held.task, progress).progress)
         if (size := request.ByteSize()) > _MAX_MESSAGE_BYTES:
             raise errors.StepError(f"step {name!r}: child tasks must total at most 4 MiB, got {size} bytes")
@@ -81,8 +80,6 @@ class ServerStore:
             why = f"step {name!r}: {error}"
             if isinstance(error, errors.LeaseLost):
                 self._on_lost()
-            if error._code is Code.UNIMPLEMENTED and error.reason != "gateway":
-                raise errors.StepError(f"step {name!r}: the server is too old to support durable steps") from None
             if is_permanent(error) or error.reason == "cluster_version":
                 raise errors.StepError(why, error.code) from None
             # If a step's value is lost, the step is paid for again, which must not repeat indefinitely.

@@ -11,7 +11,7 @@ import uuid
 from collections.abc import Iterable
 from typing import Protocol
 
-from .. import _legacy, errors
+from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._runtime import event_loops, logs
 from .._runtime.log_throttle import LogThrottle
@@ -92,20 +92,8 @@ class Server:
     def __init__(self, nodes: Nodes, claim: pb.GetNextTaskRequest) -> None:
         self.nodes = nodes
         self.claim = claim
-        self.capabilities: frozenset[str] = frozenset()
-        self.legacy = _legacy.Probe(nodes.call)
         self.has_accepted = False
-        self._has_warned = False
-
-    @property
-    def knows_abandoned(self) -> bool:
-        return "abandoned_handlers" in self.capabilities
-
-    def announce(self, capabilities: Iterable[str]) -> None:
-        self.capabilities = frozenset(capabilities)
-        if self.claim.queue_weights and "queue_weights" not in self.capabilities and not self._has_warned:
-            self._has_warned = True
-            log.warning("queue weights are ignored until all nodes of the server are upgraded")
+        self.has_ordered_queue = False
 
 
 class Stream:
@@ -124,8 +112,6 @@ class Stream:
         self._abandoned: dict[tuple[str, int], None] = {}
         self._ids = itertools.count(1)
         self._unsent: list[pb.WorkAct] = []
-        self._untranslated: list[_PendingOperation] | None = []
-        """The operations that need the capabilities of the stream's first response. None once that has arrived."""
         self._wake_writer = asyncio.Event()
         self._coalescing: asyncio.TimerHandle | None = None
         self._written_at = 0.0
@@ -142,15 +128,13 @@ class Stream:
         """Keeps a stream open. Returns if the server doesn't support streams; raises if it rejects the worker at
         startup.
         """
-        tries, address = 0, ""
+        tries = 0
         try:
             while True:
                 self._reported_abandoned = self._holder.abandoned()
                 connection = self._connection = self._nodes.open("Work", self._headers + abandoned_header(self._holder))
                 if connection is None:
                     return
-                if connection.address != address:
-                    address, self._server.legacy = connection.address, _legacy.Probe(self._nodes.call)
                 delay_s = 0.0
                 brought = is_refusal = False
                 try:
@@ -199,7 +183,7 @@ class Stream:
         """Serves one stream until it ends. Returns whether the server sent any message."""
         has_spoken = self._revoking = False
         self._last_received_at = event_loops.now()
-        self._unsent, self._untranslated = [], []
+        self._unsent = []
         for pending in self._pending.values():
             self._enqueue(pending)
         self._credit, self._received = max(self._holder.free(), 0), 0
@@ -240,7 +224,7 @@ class Stream:
             if (wanted := self._received + self._holder.free()) > self._credit:
                 self._credit = request.credit = wanted
             counts = self._holder.abandoned()
-            if counts != self._reported_abandoned and self._untranslated is None and self._server.knows_abandoned:
+            if counts != self._reported_abandoned:
                 request.abandoned.count, request.abandoned.occupied_slots = self._reported_abandoned = counts
             if request.ByteSize():
                 self._written_at = event_loops.now()
@@ -249,12 +233,7 @@ class Stream:
 
     def _enqueue(self, pending: _PendingOperation) -> None:
         pending.held.drop_stale_guard(pending.act)
-        if self._untranslated is not None and _legacy.needs_capabilities(pending.act):
-            if not self._untranslated:
-                self._unsent.append(_legacy.prompt(next(self._ids), pending.held.message))
-            self._untranslated.append(pending)
-        else:
-            self._unsent.append(_legacy.translate(pending.act, pending.held.message, self._server.capabilities))
+        self._unsent.append(pending.act)
         if is_success(pending.act):
             self.write_soon()
         else:
@@ -279,18 +258,10 @@ class Stream:
     def _take(self, response: pb.WorkResponse) -> bool:
         """Dispatches a message from the server. Returns False if the worker should open another stream."""
         stays = not response.is_leaving
-        self._server.legacy.takes_further_tasks |= response.takes_further_tasks
-        if response.capabilities or self._untranslated is not None:
-            self._server.announce(response.capabilities)
-            untranslated, self._untranslated = self._untranslated, None
-            for each in untranslated or ():
-                self._enqueue(each)
-            if self._holder.abandoned() != self._reported_abandoned:
-                self._wake_writer.set()
-
+        if response.capabilities:
+            self._server.has_ordered_queue = "ordered_queues" in response.capabilities
         for answer in response.answers:
-            code = answer.code
-            if code in _MOVED and (answer.reason or _legacy.reason(Code(code), answer.message)) != "disk_full":
+            if answer.code in _MOVED and answer.reason != "disk_full":
                 stays = False
                 self._report_rejection(answer)
             elif (pending := self._pending.pop(answer.id, None)) and not pending.answer.done():

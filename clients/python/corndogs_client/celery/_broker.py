@@ -304,7 +304,7 @@ class Channel(virtual.Channel):
         claim.wait_ms = 0
         answer = self._endpoint.call("GetNextTask", claim, pb.GetNextTaskResponse)
         delivery = Delivery(answer.task, self._send)
-        delivery.can_commit = "finish_attempt" in answer.capabilities
+        delivery.can_commit = True
         return self._to_message(delivery, queue, no_ack) if answer.HasField("task") else None
 
     def _send(self, act: pb.WorkAct | Verdict | None) -> None:

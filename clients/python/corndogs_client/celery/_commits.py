@@ -16,7 +16,7 @@ from .._runtime.event_loops import now
 from .._runtime.log_throttle import LogThrottle
 from .._status import Code
 from . import _patience
-from ._deliveries import OWN_ENDINGS, TIME_LIMIT_EXCEEDED, is_lease_expired
+from ._deliveries import OWN_ENDINGS
 from ._effects import Effects, Ticket
 from ._endpoint import log
 from ._records import Records
@@ -37,13 +37,12 @@ def is_superseded(ticket: Ticket) -> bool:
     request = pb.GetTaskStateByIDRequest(uuid=ticket.uuid)
     task = ticket.endpoint.call("GetTaskStateByID", request, pb.GetTaskStateByIDResponse, changes=False).task
     is_held = task.reports_handler and task.attempt == ticket.attempt
-    has_overrun = task.overrun.attempt >= ticket.attempt
-    if not is_held and (has_overrun if task.HasField("overrun") else task.last_error.startswith(TIME_LIMIT_EXCEEDED)):
+    if not is_held and task.overrun.attempt >= ticket.attempt:
         # A last attempt is reported as an expired lease, but the next delivery runs its error callbacks.
         return True
     if task.reports_handler:
         return task.attempt != ticket.attempt and not task.is_reserved
-    return task.current_state not in ("submitted", "dead") or not is_lease_expired(task)
+    return task.current_state not in ("submitted", "dead") or not task.is_lease_expired
 
 
 def has_committed(ticket: Ticket) -> bool:

@@ -36,8 +36,6 @@ MAX_PREFETCH = 1000
 PAST_NS = 1
 # The transitions with which a worker ends its attempt.
 OWN_ENDINGS = ("completed", "failed")
-# Without the capability `overruns`, only this start of the error shows that a queue's time limit has ended an attempt.
-TIME_LIMIT_EXCEEDED = "the attempt exceeded its queue's time limit"
 # Celery decides how long a shutdown waits for running tasks.
 _GRACE = timedelta(days=365)
 _CLOSE_S = 12.0
@@ -97,11 +95,6 @@ def failure_of(error: BaseException, traceback: str | None = None) -> pb.FailTas
     return pb.FailTaskRequest(message=wire.message(outcomes.describe_error(error)), error_details=details)
 
 
-def is_lease_expired(task: pb.Task) -> bool:
-    """Servers before 0.5.0 report this only as text."""
-    return task.is_lease_expired if task.HasField("is_lease_expired") else task.last_error.startswith("lease expired")
-
-
 class Verdict(Enum):
     """The result of an attempt's own commit."""
 
@@ -143,7 +136,7 @@ class Delivery:
         """Whether the last attempt has lost its worker, and this delivery only serves to report that."""
         task = self.task
         # A task that an operator has moved out of `dead` also has no attempts left.
-        return 0 < task.max_attempts <= task.failed_attempts and is_lease_expired(task)
+        return 0 < task.max_attempts <= task.failed_attempts and task.is_lease_expired
 
     def record(self, error: BaseException, traceback: str | None = None) -> None:
         """Turns the acknowledgment or rejection into a failure."""
@@ -232,12 +225,9 @@ class _Leases(Leases):
         request = GetTaskHistoryRequest(uuid=held.task.uuid)
         with suppress(errors.CorndogsError):
             history = await self._client._nodes.call("GetTaskHistory", request, GetTaskHistoryResponse, changes=False)
-            transitions = [each for each in history.transitions if each.attempt == held.task.attempt]
-            kinds = {each.kind for each in transitions}
-            texts = () if "overruns" in self.session.server.capabilities else [each.error for each in transitions]
-            overrun = next((text for text in texts if text.startswith(TIME_LIMIT_EXCEEDED)), "")
-            if overrun or (kinds and kinds.isdisjoint(OWN_ENDINGS)):
-                self._abandon_delivery(held, delivery, overrun or "lease lost", bool(overrun) or "canceled" in kinds)
+            kinds = {each.kind for each in history.transitions if each.attempt == held.task.attempt}
+            if kinds and kinds.isdisjoint(OWN_ENDINGS):
+                self._abandon_delivery(held, delivery, "lease lost", interrupts="canceled" in kinds)
 
     def _abandon_delivery(self, held: HeldTask, delivery: Delivery, why: str, interrupts: bool) -> None:
         log.warning("task %s: %s; abandoning the attempt", held.task.uuid, why)
@@ -303,7 +293,7 @@ class Deliveries:
         delivery = Delivery(held.message, lambda act: post(partial(self._end, held, act)))
         self.delivered[held] = delivery
         if held.message.reports_handler:
-            delivery.can_commit = "finish_attempt" in self._leases.session.server.capabilities
+            delivery.can_commit = True
             delivery.occupy_slots = lambda count: post(partial(self._occupy, count))
         if not self._deliver(delivery) and not delivery.is_settled:
             post(partial(self._park, held))

@@ -61,8 +61,7 @@ def _compressed(message: Envelope) -> Envelope:
 
 def _store_body(records: Records, body: bytes, limit: int, celery_id: str) -> str:
     pieces = _large_values.split(body, limit, MAX_TTL_S)
-    # The condition always holds, but requires the cluster version that indexes ids. A sweep would not find earlier tasks.
-    owner = RecordWrite(key=_OWNERS, entry=pieces[0].key, value=celery_id.encode(), ttl=MAX_TTL_S, unless_total=-1)
+    owner = RecordWrite(key=_OWNERS, entry=pieces[0].key, value=celery_id.encode(), ttl=MAX_TTL_S)
     try:
         for write in (owner, *pieces):
             records.write(write)

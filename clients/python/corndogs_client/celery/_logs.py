@@ -37,8 +37,7 @@ def run(
 ) -> Any:
     """Runs the delivery with this number in the pool."""
     sender = _senders.get((endpoint, os.getpid())) or _start(mode, endpoint)
-    if (log := sender.open(uuid, attempt)) is None:
-        return trace(*args)
+    log = sender.open(uuid, attempt)
     is_completed = False
     try:
         result = capture.call_with(log.write, trace, *args)

@@ -10,7 +10,6 @@ from typing import Any
 from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._proto.frameworks_pb2 import FindTasksRequest, FindTasksResponse, FoundTask
-from .._status import Code
 from . import _records
 from ._endpoint import APPLICATION, Endpoint
 
@@ -28,12 +27,7 @@ def find_live(endpoint: Endpoint, ids: Sequence[str]) -> Iterator[FoundTask]:
 
 def cancel_waiting(app: Any, endpoint: Endpoint, ids: Sequence[str]) -> None:
     """The server leaves a notice of each cancellation, for which one worker runs Celery's handlers."""
-    try:
-        tasks = [task for task in find_live(endpoint, ids) if task.status not in ("running", "dead")]
-    except errors.CorndogsError as error:
-        if error._code is Code.UNIMPLEMENTED:
-            return
-        raise
+    tasks = [task for task in find_live(endpoint, ids) if task.status not in ("running", "dead")]
     with ThreadPoolExecutor(_THREADS) as pool:
         # One task needs no thread, which matters while the interpreter exits.
         cancel = partial(_cancel, endpoint)

@@ -17,7 +17,6 @@ from corndogs_client._task_logs import sender
 LIMIT = timedelta(milliseconds=500)
 app = App(os.environ["QUEUE"])
 log = logging.getLogger("shop")
-sender._PAUSE_S = float(os.environ.get("PAUSE_S", sender._PAUSE_S))
 samples: list[int] = []
 if "PROFILE" in os.environ:
     signal.signal(signal.SIGVTALRM, lambda number, _: samples.append(number))

@@ -123,21 +123,6 @@ def test_failed_calls_are_repeated_with_one_warning(code: Code, caplog: pytest.L
     assert len(caplog.records) == 1
 
 
-@pytest.mark.parametrize("code", [Code.UNIMPLEMENTED, Code.FAILED_PRECONDITION])
-def test_earlier_server_pauses_capture_for_a_minute(
-    code: Code, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    rig = Rig()
-    rig.fail_with(code)
-    for start in (0, 61):
-        monkeypatch.setattr(module, "now", lambda: start)
-        rig.log("a")
-        assert rig.send()
-        monkeypatch.setattr(module, "now", lambda: start + 59)
-        assert (rig.sender.open("b", 1), rig.send()) == (None, [])
-    assert len(caplog.records) == 1
-
-
 def test_floods_starve_neither_each_other_nor_a_quiet_attempt() -> None:
     rig, stored = Rig(), set()
     floods = [rig.log(f"flood {number}") for number in range(10)]

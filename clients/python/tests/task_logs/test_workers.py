@@ -4,7 +4,6 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -67,22 +66,3 @@ def test_worker_that_was_created_before_a_fork_sends_a_failures_log(shared_serve
             assert wait_for_log(trial, uuid, "last words")[0] == "row 7"
         finally:
             os.killpg(parent.pid, signal.SIGKILL)
-
-
-def test_capture_resumes_after_the_servers_upgrade(
-    start: Callable[..., Server], capfd: pytest.CaptureFixture[str]
-) -> None:
-    server = start("--hold-version", "8")
-    with worker(server, "--logs", "failed", PAUSE_S="0.2") as trial:
-        run_until_dead(trial, "talk", how="raise")
-        until(lambda: "task logs are not captured" in capfd.readouterr().err, "the warning")
-        server.stop()
-        server.options = ()
-        server.start_again()
-        uuids = []
-
-        def has_new_log() -> bool:
-            uuids.append(run_until_dead(trial, "talk", how="raise")[0])
-            return any("row 7" in trial.log(uuid) for uuid in uuids)
-
-        until(has_new_log, "the log of a task after the upgrade")

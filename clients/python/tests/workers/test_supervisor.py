@@ -33,31 +33,23 @@ supervisor._HAS_SIGNALS = False
 launcher = ["sh", "-c", '"$@"; exit', "sh"]
 sys.exit(supervisor.supervise([*launcher, sys.executable, "-m", "corndogs_client", "tasks", "--reload"], 1, True))
 """
-RELEASED_SUPERVISOR = """
-import os, subprocess, sys
-subprocess.run([sys.executable, "-m", "corndogs_client", "tasks", "--processes", "2", "--parent", str(os.getpid())])
-"""
 
 
 @pytest.fixture
 def supervise(app, shared_server, tmp_path, request):
-    def start(code, supervisor=SUPERVISOR):
+    def start(code):
         (tmp_path / "tasks.py").write_text(code, encoding="utf-8")
         env = environment(CORNDOGS_ADDRESS=address(shared_server), QUEUE=app.name, PYTHONPATH=os.pathsep.join(sys.path))
-        process = subprocess.Popen([sys.executable, "-c", supervisor], cwd=tmp_path, env=env, stderr=subprocess.PIPE)
+        process = subprocess.Popen([sys.executable, "-c", SUPERVISOR], cwd=tmp_path, env=env, stderr=subprocess.PIPE)
         request.addfinalizer(process.kill)
         return process
 
     return start
 
 
-@pytest.mark.parametrize(
-    ("program", "end"),
-    [(SUPERVISOR, "terminate"), (SUPERVISOR, "kill"), (RELEASED_SUPERVISOR, "kill")],
-    ids=["terminated", "killed", "released"],
-)
-def test_worker_stops_gracefully_with_its_supervisor(supervise, app, tmp_path, program, end):
-    supervisor = supervise(TASKS, program)
+@pytest.mark.parametrize("end", ["terminate", "kill"])
+def test_worker_stops_gracefully_with_its_supervisor(supervise, app, tmp_path, end):
+    supervisor = supervise(TASKS)
     task = app.client.submit(Submit(app.name, {}, metadata={"function": "finish_during_shutdown"}, keep_result=True))
     eventually((tmp_path / "began").exists)
     getattr(supervisor, end)()
