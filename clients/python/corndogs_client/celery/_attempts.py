@@ -26,7 +26,7 @@ from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._proto.frameworks_pb2 import FinishAttemptRequest
 from .._runtime.event_loops import now
-from . import _effects, _ended, _envelopes, _other_backends, _overruns, _patience, _submits, _unprefixed
+from . import _effects, _ended, _envelopes, _other_backends, _overruns, _patience, _submits
 from ._commits import Commit, is_superseded
 from ._deliveries import PAST_NS, Verdict, failure_of
 from ._effects import Effects, Ticket
@@ -237,14 +237,6 @@ class Concluded(NamedTuple):
     """Their Celery ids."""
 
 
-def run(trace: Original, lineage: _unprefixed.Lineage | None, number: int, *args: Any) -> Any:
-    """Runs Celery's tracer in the pool, unless the delivery with this number has ended meanwhile."""
-    if _ended.includes(number):
-        return Concluded(Verdict.SUPERSEDED, (True, _ignored(), 0.0), [])
-    with _unprefixed.continuing(lineage):
-        return _run(trace, number, *args)
-
-
 def _ignored() -> ExceptionInfo:
     try:
         raise Ignore
@@ -252,7 +244,7 @@ def _ignored() -> ExceptionInfo:
         return ExceptionInfo(internal=True)
 
 
-def _run(
+def run(
     trace: Original,
     number: int,
     ticket: Ticket | None,
@@ -260,7 +252,12 @@ def _run(
     own_queues: tuple[str, ...],
     *args: Any,
 ) -> Any:
-    """Without a ticket, the tracer's writes only wait for the server."""
+    """Runs Celery's tracer in the pool, unless the delivery with this number has ended meanwhile.
+
+    Without a ticket, the tracer's writes only wait for the server.
+    """
+    if _ended.includes(number):
+        return Concluded(Verdict.SUPERSEDED, (True, _ignored(), 0.0), [])
     # A hard time limit would turn the wait into a failure.
     deadline = now() + time_limit - 1 if time_limit else math.inf
     token = _patience.current.set(_patience.Patience(math.inf, deadline))

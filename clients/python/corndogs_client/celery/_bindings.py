@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from .._proto.records_pb2 import RecordWrite
 from .._runtime.event_loops import now
-from . import _records, _unprefixed
+from . import _records
 from ._endpoint import Endpoint
 
 _CACHE_S = 1.0
@@ -25,7 +25,7 @@ class Bindings:
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._records = _records.Records(endpoint, endpoint.namespace("bindings"))
-        self._cache: dict[tuple[str, str], tuple[float, list[Binding]]] = {}
+        self._cache: dict[str, tuple[float, list[Binding]]] = {}
 
     def write(self, exchange: str, binding: Binding, exists: bool) -> None:
         if binding != Binding("direct", exchange, None, exchange):
@@ -34,18 +34,11 @@ class Bindings:
             if exists:
                 write.value, write.ttl = text.encode(), _records.MAX_TTL_S
             self._records.write(write)
-            self._cache.pop((self._records.namespace, exchange), None)
+            self._cache.pop(exchange, None)
 
     def read(self, exchange: str, may_be_cached: bool = True) -> list[Binding]:
         """Returns the newest binding first."""
-        endpoint, bindings = self._records.endpoint, self._read(self._records, exchange, may_be_cached)
-        if _unprefixed.current(endpoint) and (namespace := endpoint.unprefixed("celery.bindings")):
-            return bindings + self._read(_records.Records(endpoint, namespace), exchange, may_be_cached)
-        return bindings
-
-    def _read(self, records: _records.Records, exchange: str, may_be_cached: bool) -> list[Binding]:
-        key = records.namespace, exchange
-        if not may_be_cached or key not in self._cache or now() > self._cache[key][0]:
-            entries = sorted(records.entries(_records.name(exchange)), key=lambda entry: -entry.revision)
-            self._cache[key] = (now() + _CACHE_S, [Binding(*json.loads(entry.value)) for entry in entries])
-        return self._cache[key][1]
+        if not may_be_cached or exchange not in self._cache or now() > self._cache[exchange][0]:
+            entries = sorted(self._records.entries(_records.name(exchange)), key=lambda entry: -entry.revision)
+            self._cache[exchange] = (now() + _CACHE_S, [Binding(*json.loads(entry.value)) for entry in entries])
+        return self._cache[exchange][1]

@@ -22,6 +22,8 @@ log = logs.logger()
 _TTL_S = 60
 _MAX_BUFFERED = 10_000
 _BATCH_BYTES = 512 << 10
+# Clients of 0.7.0 with a `global_keyprefix` also store each revocation without it, where it would reach other applications.
+_FOREIGN_COPY = "is_copy"
 
 
 def namespace_of(exchange: str, kind: str) -> str | None:
@@ -53,15 +55,8 @@ class Subscription:
     """One binding. It receives the messages that are published after its creation."""
 
     def __init__(
-        self,
-        exchange: str,
-        kind: str,
-        routing_key: str,
-        pattern: str | None,
-        records: _records.Records,
-        accepts: Callable[[dict[str, Any]], bool],
+        self, exchange: str, kind: str, routing_key: str, pattern: str | None, records: _records.Records
     ) -> None:
-        self._accepts = accepts
         keys = [_key(exchange, kind, each) for each in (routing_key, "worker." if kind == "topic" else routing_key)]
         self._records, self._namespace = records, records.namespace
         self._pattern = re.compile(pattern or "")
@@ -79,7 +74,7 @@ class Subscription:
             try:
                 message = loads(_large_values.resolve(self._records, record.value))
                 routing_key = message["properties"]["delivery_info"]["routing_key"]
-                is_wanted = self._pattern.match(routing_key) and self._accepts(message)
+                is_wanted = self._pattern.match(routing_key) and _FOREIGN_COPY not in message
             except (ValueError, KeyError, TypeError):
                 log.warning("ignoring an entry of %s that is not a Celery message", record.key)
                 return False

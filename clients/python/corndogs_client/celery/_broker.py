@@ -4,7 +4,7 @@ import logging
 import os
 from collections.abc import Callable, Container
 from contextlib import suppress
-from functools import cached_property, partial
+from functools import cached_property
 from typing import Any
 from uuid import uuid4
 
@@ -13,18 +13,17 @@ from kombu.transport import virtual
 from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._proto.looking_pb2 import BulkTarget, CancelTasksRequest, CancelTasksResponse, TaskFilter
-from . import _broadcasts, _deliveries, _envelopes, _large_values, _patience, _requirements, _submits, _unprefixed
+from . import _broadcasts, _deliveries, _envelopes, _large_values, _patience, _requirements, _submits
 from ._background import Background, Inbox, background
 from ._bindings import Binding, Bindings
 from ._deliveries import Capacity, Deliveries, Delivery, Verdict
-from ._endpoint import APPLICATION, Endpoint, endpoint, report_ignored, warn_once
+from ._endpoint import APPLICATION, Endpoint, endpoint, report_ignored
 from ._records import Records
 
 log = logging.getLogger("corndogs_client")
 
 # Long enough for a failover. `_patience` replaces it for tasks.
 _RETRY_FOR_S = 15
-_MAX_QUEUES = 100
 _PURGE_TASKS = 10_000
 _OPTIONS = ("lease", "logs", "queue_weights", "lowest_priority_first", "priority_steps", "queue_order_strategy")
 _KOMBU_OPTIONS = (
@@ -60,7 +59,6 @@ class Channel(virtual.Channel):
         self._receivers: dict[str, tuple[Callable[[TaskMessage], object], bool]] = {}
         self.queues: dict[str, str] = {}
         """Celery's names of the consumed queues, by the server's names."""
-        self._drains_unprefixed = bool(self._endpoint.keyprefix)
         self._sessions: list[Deliveries] = []
         self._is_outdated = False
         self._unsettled: dict[str, Delivery] = {}
@@ -83,20 +81,13 @@ class Channel(virtual.Channel):
         if exchange and (namespace := _broadcasts.namespace_of(exchange, kind)):
             return self._broadcast(namespace, exchange, kind, routing_key, message)
         for queue in self._route(exchange, kind, routing_key) if exchange else [routing_key]:
-            name, routed = _unprefixed.destination(self._endpoint, queue, message)
-            _submits.publish(self._endpoint, name, routed, self._priority_sign)
+            _submits.publish(self._endpoint, self._endpoint.full_name(queue), message, self._priority_sign)
 
     def _broadcast(self, namespace: str, exchange: str, kind: str, routing_key: str, message: dict[str, Any]) -> None:
         if namespace == "events" and self._transport.events:
             return self._transport.events.write(_broadcasts.to_write(exchange, kind, routing_key, message))
         message = {**message, APPLICATION: self._endpoint.application}
         _broadcasts.send(self._records(namespace), exchange, kind, routing_key, message)
-        if other := self._unprefixed_commands(namespace, kind):
-            _unprefixed.copy_revocation(self, other, exchange, message)
-
-    def _unprefixed_commands(self, namespace: str, kind: str) -> Records | None:
-        name = (namespace, kind) == ("control", "fanout") and self._endpoint.unprefixed("celery.control")
-        return Records(self._endpoint, name) if name else None
 
     def _records(self, namespace: str) -> Records:
         return Records(self._endpoint, self._endpoint.namespace(namespace))
@@ -155,13 +146,9 @@ class Channel(virtual.Channel):
         if namespace is None:
             super().queue_bind(queue, exchange, routing_key, **options)
         elif (exchange, routing_key) not in (own := self._transport.subscriptions.setdefault(queue, {})):
-            subscribe = partial(_broadcasts.Subscription, exchange, binding.kind, binding.routing_key, binding.pattern)
-            own[exchange, routing_key] = subscribe(
-                self._records(namespace), partial(_unprefixed.is_wanted, self._endpoint)
+            own[exchange, routing_key] = _broadcasts.Subscription(
+                exchange, binding.kind, binding.routing_key, binding.pattern, self._records(namespace)
             )
-            if other := self._unprefixed_commands(namespace, binding.kind):
-                relay = partial(_unprefixed.relay_revocation, self, self._records(namespace), exchange)
-                own[other.namespace, exchange] = subscribe(other, relay)
 
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", **options: Any) -> None:
         if subscription := self._transport.subscriptions.get(queue, {}).pop((exchange, routing_key), None):
@@ -219,18 +206,10 @@ class Channel(virtual.Channel):
         self._is_outdated = False
         if self._receivers:
             transport, capacity = self._transport, self.capacity()
-            self.queues = {name: queue for queue in self._receivers for name in self._names(queue)}
+            self.queues = {self._endpoint.full_name(queue): queue for queue in self._receivers}
             claim = _deliveries.claim(self.queues, capacity, self._options)
             self._sessions = [session for session in self._sessions if not session.has_ended()]
             self._sessions.append(Deliveries(transport.background, transport.inbox, claim, capacity, self._deliver))
-
-    def _names(self, queue: str) -> list[str]:
-        """Producers of 0.3.0 ignore `global_keyprefix`, so their tasks are in the queue without it."""
-        unprefixed = self._endpoint.prefix + queue
-        drains = (
-            self._drains_unprefixed and 2 * len(self._receivers) <= _MAX_QUEUES and self._endpoint.can_claim(unprefixed)
-        )
-        return [self._endpoint.full_name(queue), *([unprefixed] if drains else [])]
 
     def _deliver(self, delivery: Delivery) -> bool:
         queue = self.queues[delivery.task.queue]
@@ -248,45 +227,28 @@ class Channel(virtual.Channel):
 
     def _to_message(self, delivery: Delivery, queue: str, no_ack: bool) -> TaskMessage | None:
         task = delivery.task
-        is_shared = task.queue != self._endpoint.full_name(queue)
         try:
             raw = _envelopes.decode(self._endpoint, task, queue)
             message = TaskMessage(raw, channel=self)
-            if is_shared and not _unprefixed.is_own(self._endpoint, raw):
-                raise ValueError("it belongs to another application")
         except Exception as error:
-            self._refuse(delivery, error, is_shared)
+            self._refuse(delivery, error)
             return None
         message.delivery, delivery.body_location = delivery, _envelopes.body_location(raw, task)
-        delivery.lineage = self.lineage(task.queue, raw)
         if no_ack:
             delivery.acknowledge()
         else:
             self._unsettled[message.delivery_tag] = delivery
         return message
 
-    def lineage(self, queue: str, message: dict[str, Any]) -> _unprefixed.Lineage | None:
-        """Returns None unless the message descends from a task of 0.3.0, and no other application uses its names."""
-        if not self._drains_unprefixed or queue not in self.queues:
-            return None
-        if queue != self._endpoint.full_name(self.queues[queue]):
-            warn_once(f"queue {queue!r} has tasks from a client of 0.3.0, which ignores global_keyprefix; upgrade it")
-        elif _unprefixed.DESCENDANT not in message:
-            return None
-        return _unprefixed.Lineage(self._endpoint.application, tuple(self.queues))
-
-    def _refuse(self, delivery: Delivery, error: Exception, is_shared: bool) -> None:
+    def _refuse(self, delivery: Delivery, error: Exception) -> None:
         is_outage, delivery.awaits_pool = isinstance(error, errors.Unavailable), True
-        if is_shared and not is_outage:
-            self._drains_unprefixed = False
-            self._replace_session()
-        elif not is_outage:
+        if not is_outage:
             log.error(
                 "task %s is not a Celery message, and goes to the dead-letter queue: %r", delivery.task.uuid, error
             )
             is_missing = isinstance(error, _large_values.Missing)
             delivery.record(error if is_missing else ValueError(f"the payload is not a Celery message: {error!r}"))
-        delivery.reject(requeue=is_shared or is_outage)
+        delivery.reject(requeue=is_outage)
 
     def cancel_prefetched(self, celery_ids: Container[str]) -> None:
         for session in self._sessions[-1:]:

@@ -4,7 +4,6 @@ The server leaves a notice in the namespace of the task's queue. The worker that
 """
 
 import asyncio
-import json
 import random
 from contextlib import suppress
 from functools import partial
@@ -20,7 +19,7 @@ from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._proto import records_pb2 as records
 from .._runtime.event_loops import now
-from . import _envelopes, _patience, _records, _unprefixed
+from . import _envelopes, _patience, _records
 from ._broker import TaskMessage
 from ._endpoint import log
 
@@ -99,19 +98,11 @@ class Cancellations:
         self._background.post(partial(duration.set_result, now() - began))
 
     def _handle(self, queue: str, notices: list[records.Record]) -> None:
-        name = self._channel.queues.get(queue)
-        if name is None:
+        if queue not in self._channel.queues:
             return
-        if queue != self._endpoint.full_name(name):
-            notices = [each for each in notices if self._is_own(each)]
         handled = [each for each in self._lock(queue, notices) if self._announce(queue, each)]
         if deletions := [records.RecordWrite(key=_NOTICES, entry=each.entry) for each in handled]:
             _records.Records(self._endpoint, queue).write(*deletions)
-
-    def _is_own(self, notice: records.Record) -> bool:
-        with suppress(ValueError, AttributeError):
-            return _unprefixed.is_own(self._endpoint, json.loads(notice.value))
-        return False
 
     def _lock(self, queue: str, notices: list[records.Record]) -> list[records.Record]:
         """Returns the notices that this worker must handle."""
@@ -139,9 +130,8 @@ class Cancellations:
                 request = Request(
                     message, app=consumer.app, hostname=consumer.hostname, eventer=consumer.event_dispatcher
                 )
-                with _unprefixed.continuing(self._channel.lineage(queue, envelope)):
-                    request._announce_revoked("revoked", False, None, False)
-                    _revoke_chain(request)
+                request._announce_revoked("revoked", False, None, False)
+                _revoke_chain(request)
             else:
                 consumer.app.backend.mark_as_revoked(fields["id"], "revoked")
         except errors.Unavailable:

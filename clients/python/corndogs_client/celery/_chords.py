@@ -1,7 +1,7 @@
 """Counts the parts of a chord, as the entries of one record.
 
 A part is counted with its completion. The server rejects that of the last part, which then repeats it with the callback.
-A part without a lease, or in a worker of 0.3.0, is counted first, and submits the callback if it was the last.
+A part without a lease is counted first, and submits the callback if it was the last.
 
 A part from `add_to_chord` is submitted before it is expected, so a crash can't leave the chord waiting for a task that
 doesn't exist. It may finish first, and therefore also writes its own expectation.

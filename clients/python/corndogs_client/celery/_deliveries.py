@@ -27,7 +27,6 @@ from .._worker.session import Prefetch
 from ..codec import RAW
 from . import _ended
 from ._background import Background, Inbox, wait_until
-from ._unprefixed import Lineage
 
 log = logs.logger()
 
@@ -115,7 +114,6 @@ class Delivery:
         """Whether the server accepts tasks and records with its outcome."""
         self.celery_id = ""
         self.body_location: tuple[str, str] | None = None
-        self.lineage: Lineage | None = None
         self.interrupt: Callable[[], object] = lambda: None
         """Called in Celery's thread if the task is canceled, or exceeds its queue's time limit."""
         self.locate: Callable[[], object] = lambda: None

@@ -7,10 +7,7 @@ from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import Any
 from urllib.parse import parse_qsl, unquote, urlsplit
-from uuid import uuid4
 
-from .. import errors
-from .._proto import corndogs_pb2 as pb
 from .._proto import queues_pb2
 from .._runtime.event_loops import now, run_blocking
 from .._transport import node_addresses
@@ -20,7 +17,7 @@ from . import _patience
 
 log = logging.getLogger("corndogs_client")
 
-# The key of `Endpoint.application` in an envelope. Version 0.3.0 omitted it.
+# The key of `Endpoint.application` in an envelope. Tasks stored by 0.3.0 lack it.
 APPLICATION = "application"
 # Smaller values are sent without asking for the server's limit.
 _SMALL_BYTES = 4096
@@ -56,11 +53,8 @@ class Endpoint:
         )
         self.nodes = self.client._calls._nodes
         self.nodes.adjust_patience = functools.partial(_patience.adjust, len(self.addresses))
-        self.keyprefix = keyprefix
-        """Redis's option `global_keyprefix`, which follows `prefix`."""
         self.application = self.prefix + keyprefix
-        self._names: dict[str, str] = {}
-        self._unprefixed: dict[str, str | None] = {}
+        """`prefix`, followed by Redis's option `global_keyprefix`."""
         self._max_bytes, self._max_bytes_until = 0, 0.0
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -78,46 +72,11 @@ class Endpoint:
 
     def full_name(self, name: str) -> str:
         """Returns the server's name of a queue or namespace."""
-        if not self.keyprefix:
-            return self.prefix + name
-        if name not in self._names:
-            full = self.prefix + self.keyprefix + name
-            # Version 0.3.0 ignored the option, so an access file may have only the other name.
-            if not self.can_access(full) and self.can_access(self.prefix + name):
-                log.warning("ignoring global_keyprefix for %r, because the token has no role on %r", name, full)
-                full = self.prefix + name
-            self._names[name] = full
-        return self._names[name]
-
-    def unprefixed(self, name: str) -> str | None:
-        """Returns the name that 0.3.0 uses instead of `full_name`, if it differs and the token has a role on it."""
-        if self.keyprefix and name not in self._unprefixed:
-            other = self.prefix + name
-            self._unprefixed[name] = other if other != self.full_name(name) and self.can_access(other) else None
-        return self._unprefixed.get(name)
+        return self.application + name
 
     def namespace(self, name: str) -> str:
         """Returns the full name of a namespace of records."""
         return self.full_name(f"celery.{name}")
-
-    def can_access(self, queue: str) -> bool:
-        try:
-            self.client.queue_counts(queue)
-        except errors.PermissionDenied:
-            return False
-        return True
-
-    def can_claim(self, queue: str) -> bool:
-        try:
-            self.call(
-                "GetNextTask",
-                pb.GetNextTaskRequest(queue=queue, current_state=uuid4().hex),
-                pb.GetNextTaskResponse,
-                changes=False,
-            )
-        except errors.PermissionDenied:
-            return False
-        return True
 
     def exceeded_limit(self, queue: str, data: bytes) -> int:
         """Returns the server's `--max-payload` if the data is larger, and otherwise 0."""

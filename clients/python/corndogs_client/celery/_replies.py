@@ -7,7 +7,7 @@ from celery import current_app
 
 from ._records import MAX_TTL_S
 
-# The server doesn't monitor such queues. The caller names its queue in each task, so workers of any version reply there.
+# The server doesn't monitor such queues.
 SUFFIX = ".corndogs.reply"
 _MIN_EXPIRY_S = 86_400
 

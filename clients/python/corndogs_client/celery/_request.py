@@ -20,7 +20,7 @@ from celery.worker import request, state
 from .. import errors
 from .._proto import corndogs_pb2 as pb
 from .._runtime.event_loops import now
-from . import _overruns, _patience, _unprefixed
+from . import _overruns, _patience
 from ._attempts import Attempt, is_expected, unwrapped
 from ._commits import has_committed
 from ._deliveries import Delivery, Verdict
@@ -62,7 +62,7 @@ def _follow_server(message: Any, task: pb.Task, options: dict[str, Any]) -> None
             and parse_time(headers["expires"]).timestamp() * 1e9 <= task.requeue_time
         ):
             headers["expires"] = None
-        # Producers of 0.3.0 leave a time without a zone to the worker.
+        # Tasks stored by 0.3.0 leave a time without a zone to the worker.
         if (
             headers.get("eta")
             and (task.not_before or task.requeue_time)
@@ -230,13 +230,11 @@ class Request(request.Request):
     @contextmanager
     def _committing(self, ticket: Ticket | None, error: BaseException | None = None) -> Iterator[None]:
         """Makes an outcome atomic that the worker stores in place of the pool process."""
-        lineage = _unprefixed.continuing(self._delivery.lineage if self._delivery else None)
         if ticket is None or self._delivery is None:
-            with lineage:
-                yield
+            yield
             return
         patience = _patience.Patience(math.inf, now() + _PATIENCE_S)
-        with lineage, _patience.using(patience), Attempt(ticket, patience.deadline, None, self.task) as attempt:
+        with _patience.using(patience), Attempt(ticket, patience.deadline, None, self.task) as attempt:
             attempt.began -= max(time.time() - self.time_start, 0) if self.time_start else 0
             if self._delivery.is_settled:
                 attempt.verdict = Verdict.SUPERSEDED

@@ -75,7 +75,7 @@ def _to_request(queue: str, message: dict[str, Any], task: dict[str, Any], prior
         request.metadata["celery_id"] = str(task.get("id"))
         request.not_before = _not_before(task["eta"]) if task.get("eta") else 0
     elif queue.endswith(_replies.SUFFIX) or ("task_id" in task and "status" in task):
-        # A result of the rpc:// backend. Callers up to 0.5.0 don't use the suffix.
+        # A result of the rpc:// backend. Tasks stored before 0.6.0 name a reply queue without the suffix.
         request.expires_in = _replies.expiry_s()
     return request
 

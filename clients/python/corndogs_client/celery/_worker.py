@@ -112,7 +112,7 @@ def _apply(
     has_limits = request._has_own_process or c.pool.is_green
     time_limit = (options.get("timeout") or c.controller.time_limit) if has_limits else None
     queues = tuple(request.message.channel.queues)
-    context = target, delivery.lineage, delivery.number, request._ticket, time_limit, queues
+    context = target, delivery.number, request._ticket, time_limit, queues
     run = functools.partial(_attempts.run, *context)
     if c.corndogs_logs != "off":
         attempt = request.message.channel.connection.endpoint, delivery.task.uuid, delivery.task.attempt

@@ -28,7 +28,7 @@ def callers(start, tmp_path):
             )
             print(f'may = [{{ roles = [{roles}], queues = ["{queue}"] }}]', file=file)
     url = f"corndogs://127.0.0.1:{start('--access', file.name).port}"
-    return [Endpoint([url], 60, {"token_file": str(tmp_path / name)}, "staging:") for name in CALLERS]
+    return [Endpoint([url], 60, {"token_file": str(tmp_path / name)}) for name in CALLERS]
 
 
 def claimed(admin, queue):
@@ -80,7 +80,3 @@ def test_commands_that_change_workers_are_audited(start):
     with urlopen(Request(url, b"{}", {"content-type": "application/json"})) as response:
         records = json.load(response)["records"]
     assert [record["subject"] for record in records] == ["celery.control: shutdown on celery@web1"]
-
-
-def test_keyprefix_is_ignored_for_a_token_that_predates_it(callers):
-    assert [each.full_name("own") for each in callers] == ["staging:own", "own", "own"]

@@ -1,8 +1,6 @@
 """The runs of the same program on Redis, and the sizes, options and retry settings that applications bring from it."""
 
-import json
 import random
-import socket
 import subprocess
 import sys
 from collections import Counter
@@ -17,9 +15,9 @@ from kombu.exceptions import OperationalError
 from proxy import Proxy
 from servers import PATIENCE, Server
 
-from corndogs_client import Submit, TaskFilter
+from corndogs_client import TaskFilter
 from corndogs_client._proto.looking_pb2 import UpdateTasksRequest, UpdateTasksResponse
-from corndogs_client.celery import _broker, _envelopes
+from corndogs_client.celery import _broadcasts, _envelopes
 from corndogs_client.celery._records import Records
 
 NOISE = random.Random(1).randbytes(40_000).hex()
@@ -195,52 +193,23 @@ def test_priority_order_empties_the_first_queue_first(shared_server, tmp_path):
         assert lines(log) == ["top"] * 6 + ["low"] * 6
 
 
-def test_keyprefix_separates_applications_but_drains_tasks_from_before_it(shared_server):
+def test_keyprefix_separates_applications(shared_server):
     staging = Shop(shared_server, broker_transport_options={"global_keyprefix": "staging:"})
     production = Shop(shared_server, staging.url)
-    properties = {"delivery_info": {"exchange": "", "routing_key": "celery"}}
-    earlier = {
-        "body": json.dumps([[1], {}, {}]),
-        "content-type": "application/json",
-        "headers": {"task": "flaky", "id": "old"},
-        "properties": properties,
-    }
-    staging.client.submit(Submit(staging.queue, earlier))
     foreign = production.send("echo", 1)
     with staging.worker("solo"):
-        assert staging.app.AsyncResult("old").get(PATIENCE) == 1
         assert staging.task(staging.send("echo", 1), "completed").queue == f"{staging.prefix}.staging:celery"
         assert (production.task(foreign, "submitted").failed_attempts, foreign.state) == (0, "PENDING")
 
 
-def stored_commands(shop, namespace):
-    entries = Records(shop.app.backend.endpoint, f"{shop.prefix}.{namespace}").entries("celery.pidbox")
-    return [json.loads(json.loads(each.value)["body"]) for each in entries]
-
-
-def test_keyprefix_keeps_the_chains_and_revocations_of_clients_that_ignore_it(shared_server):
-    new = Shop(shared_server, broker_transport_options={"global_keyprefix": "shop:"})
-    old, other = Shop(shared_server, new.url), Shop(shared_server, new.url)
-    with new.worker("threads"), old.worker("threads", "-Q", "mail", name="old@test"):
+def test_copy_of_another_applications_revocation_is_ignored(shared_server):
+    shop, send = Shop(shared_server), _broadcasts.send
+    with shop.worker("threads"):
         with pytest.MonkeyPatch.context() as patch:
-            # A client of 0.3.0 doesn't name its application.
-            for module in (_broker, _envelopes):
-                patch.setattr(module, "APPLICATION", "unknown")
-            chained = (old.signature("flaky", 1) | old.signature("echo").set(queue="mail")).delay()
-            old.app.control.shutdown(destination=[f"celery@{socket.gethostname()}"])
-            old.app.control.revoke("from-old")
-        other.app.control.revoke("foreign")
-        assert chained.get(PATIENCE) == 1
-        assert until(lambda: new.app.control.inspect(limit=1).revoked().popitem()[1]) == ["from-old"]
-
-        new.app.control.revoke("from-new")
-        new.app.control.enable_events()
-        old_commands, new_commands = (stored_commands(new, name) for name in ("celery.control", "shop:celery.control"))
-        assert old_commands[-1]["arguments"]["task_id"] == "from-new"
-        # Workers of 0.4.0 listen only here.
-        assert [each["arguments"].get("task_id") for each in new_commands].count("from-old") == 1
-        # An application of this version recognizes that it belongs to another one.
-        assert "from-new" not in old.app.control.inspect(["old@test"], timeout=PATIENCE).revoked()["old@test"]
+            patch.setattr(_broadcasts, "send", lambda *args: send(*args[:-1], {**args[-1], "is_copy": True}))
+            shop.app.control.revoke("foreign")
+        shop.app.control.revoke("own")
+        assert until(lambda: shop.app.control.inspect(limit=1).revoked().popitem()[1]) == ["own"]
 
 
 def test_requeued_message_goes_behind_the_waiting_ones(shared_server):
