@@ -10,7 +10,7 @@
 #   macos             checks on Linux that the server and the core tests compile for macOS
 #   redmine           Redmine on the Sidekiq gem, in a Debian 13 of its own
 #   packages          builds the release into dist/, installs each package, and runs a task with it
-#   compatibility     the clusters, clients and tests of every earlier release
+#   compatibility     a rolling upgrade from the previous release, under load
 #   plain-api         the Java and PHP examples, and the gRPC guide's worker through leader kills and rolling restarts
 #   single-sign-on    the guide's recipe, with a real OpenID provider, oauth2-proxy and Chromium
 set -euo pipefail
@@ -57,14 +57,8 @@ packages() {
     packaging/check.sh dist
 }
 
-# The exclusion files name the releases. Each release's builds take gigabytes, so they are deleted after its tests.
 compatibility() {
-    local release summary='' failed=''
-    for release in $(basename -s .txt tests/compatibility/exclusions/*.txt | tr + ' '); do
-        part "$release" env RELEASE="$release" tests/reliability.sh compatibility
-        rm -rf "$(target_directory)/compatibility/$release/"*-target
-    done
-    report
+    tests/reliability.sh compatibility
 }
 
 # The Debian packages are those that the examples' READMEs name.

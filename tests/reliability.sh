@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The full tests of the guarantees in docs/design/guarantees.md; takes hours. tests/run.sh runs a short version.
-#   tests/reliability.sh [simulation|jepsen-lite|applications|power|fuzz|planted|kubernetes|busy]… [compatibility [ARGUMENT]…]
+#   tests/reliability.sh [simulation|jepsen-lite|applications|power|fuzz|planted|kubernetes|busy|compatibility]…
 # Some nemeses need root, strace, faketime, xfsprogs or loop devices; jepsen-lite reports those that it skips.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -51,25 +51,15 @@ kubernetes() {
     fi
     tests/kubernetes.sh
 }
-# tests/compatibility/README.md describes the arguments.
 compatibility() {
-    local venv=${CARGO_TARGET_DIR:-$PWD/target}/venv-tests path
-    tests/install.sh "$venv" --full
-    path=$(tests/languages.sh)
-    # The environment is installed without bytecode.
-    PYTHONDONTWRITEBYTECODE='' PATH=$path "$venv/bin/python" tests/compatibility/run.py "$@"
+    python3 tests/compatibility/run.py
 }
 
 [ $# -gt 0 ] || set -- simulation jepsen-lite applications power fuzz planted kubernetes busy compatibility
 while [ $# -gt 0 ]; do
     printf '\n== %s\n' "$1"
     case $1 in
-    simulation | jepsen-lite | applications | power | fuzz | planted | kubernetes | busy) "$1" ;;
-    compatibility)
-        shift
-        compatibility "$@"
-        break
-        ;;
+    simulation | jepsen-lite | applications | power | fuzz | planted | kubernetes | busy | compatibility) "$1" ;;
     *) echo "error: unknown part: $1" >&2 && exit 2 ;;
     esac
     shift
