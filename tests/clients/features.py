@@ -7,29 +7,6 @@ from sidekiq import HAS_RUBY
 
 FEATURES = {"hooks", "library", "lifecycle", "polling", "stream", "throttle", "time_limit", "usage", "weights"}
 FEATURES |= {"last_progress", "log_records", "moves", "progress_bars", "stacks", "task_logs"}
-CAPABILITIES = {
-    "reasons",
-    "release",
-    "queue_weights",
-    "ordered_queues",
-    "step_recovery",
-    "task_statuses",
-    "handler_reports",
-    "step_order",
-    "abandoned_handlers",
-    "strict_cancel",
-    "canceled_keys",
-    "queue_time_limit",
-    "task_log_calls",
-    "stages",
-    "overruns",
-    "strict_bulk",
-    "version_11",
-}
-"""What a row may need of the server. Servers before 0.3.0 announce none of them."""
-
-IS_RELEASED_SERVER = os.environ.get("CORNDOGS_TEST_SERVER") == "released"
-MISSING_CAPABILITIES = CAPABILITIES if IS_RELEASED_SERVER else set(os.environ.get("CORNDOGS_TEST_SERVER_LACKS", "").split())
 # The Python client has all features.
 _WORKER_FEATURES = {
     "go": FEATURES - {"progress_bars"},
@@ -51,8 +28,8 @@ assert _WORKER_FEATURES["external"] <= FEATURES, f"CORNDOGS_TEST_FEATURES may co
 
 
 def needs(*names: str) -> Callable:
-    """Declares the features and capabilities that a row needs beyond a basic worker. Other rows need `library`."""
-    assert set(names) <= FEATURES | CAPABILITIES, names
+    """Declares the features that a row needs beyond a basic worker. Other rows need `library`."""
+    assert set(names) <= FEATURES, names
 
     def declare(row: Callable) -> Callable:
         row.needs = set(names)
@@ -71,16 +48,11 @@ def server_rule(*others: str) -> Callable:
     return declare
 
 
-def needs_of(row: Callable) -> set[str]:
-    return getattr(row, "needs", {"library"})
-
-
 def applies(row: Callable, client: str, polls: bool) -> bool:
     if client not in getattr(row, "clients", {client}):
         return False
-    # It always polls, and supports no server before 0.4.0. test_sidekiq.py reports a missing Ruby.
-    is_too_old = "handler_reports" in MISSING_CAPABILITIES
-    if client == "sidekiq" and (not HAS_RUBY or polls or is_too_old or row.__name__ in _SIDEKIQ_DIFFERS):
+    # It always polls. test_sidekiq.py reports a missing Ruby.
+    if client == "sidekiq" and (not HAS_RUBY or polls or row.__name__ in _SIDEKIQ_DIFFERS):
         return False
-    wanted = needs_of(row) - CAPABILITIES | ({"polling"} if polls else set())
+    wanted = getattr(row, "needs", {"library"}) | ({"polling"} if polls else set())
     return wanted <= _WORKER_FEATURES.get(client, FEATURES)

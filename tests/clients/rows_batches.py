@@ -2,7 +2,6 @@
 
 import time
 
-from features import needs
 from harness import until
 
 
@@ -34,7 +33,6 @@ def row_50_a_partial_batch_keeps_its_leases_and_starts_after_linger(trial):
     assert trial.history(tasks[0]) == ["submitted", "claimed", "completed"]
 
 
-@needs("library", "ordered_queues")
 def row_50_a_batch_does_not_linger_on_an_ordered_queue(trial):
     trial.call("SetQueue", queue=trial.queue, orderBy=["account"])
     tasks = [submit(trial, number, metadata={"account": "a"}) for number in range(3)]

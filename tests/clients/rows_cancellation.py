@@ -1,12 +1,10 @@
 """Rows about the strict rule of cancellation, and the warning that the released rules cause."""
 
-from features import needs, server_rule
+from features import server_rule
 from harness import Adapter, Trial, until
 from rows_step_recovery import effect, prompts, respond, saved
 from rows_steps import signal, step, suspended_on, wait
 
-strict = needs("library", "strict_cancel")
-newest = needs("library", "canceled_keys")
 FUNCTIONS = ["act", "cancelable", "strict"]
 REFUND = {"do": "uncancelable", "steps": [step("refund")]}
 
@@ -29,7 +27,6 @@ def cancel_after_a_caught_failure(trial, worker, function):
     return uuid
 
 
-@strict
 def row_95_only_uncancelable_starts_steps_after_a_cancellation(trial):
     worker = trial.worker(functions=FUNCTIONS)
     uuid = cancel_after_a_caught_failure(trial, worker, "strict")
@@ -38,14 +35,12 @@ def row_95_only_uncancelable_starts_steps_after_a_cancellation(trial):
     assert "continues with its steps" not in worker.log()
 
 
-@strict
 def row_95_the_released_rule_warns_when_it_postpones_a_cancellation(trial):
     worker = trial.worker(functions=FUNCTIONS)
     trial.ends(cancel_after_a_caught_failure(trial, worker, "cancelable"), "completed")
     worker.logs(r"a canceled task of \W*cancelable\W* continues with its steps")
 
 
-@strict
 def row_95_a_replay_does_not_repeat_a_caught_failure_after_a_cancellation(trial):
     worker = trial.worker(functions=FUNCTIONS)
     uuid = trial.submit(saga(skipped_if_failed(effect("one")), wait("go")), function="strict", maxAttempts=5)
@@ -57,7 +52,6 @@ def row_95_a_replay_does_not_repeat_a_caught_failure_after_a_cancellation(trial)
     assert "refund" in saved(worker, uuid)
 
 
-@strict
 def row_95_a_cancellation_ends_a_handlers_own_retry_loop(trial):
     worker = trial.worker(functions=FUNCTIONS)
     uuid = trial.submit(saga({"do": "try", "steps": [effect("one")], "catch": {"step": [effect("one")]}}), function="strict")
@@ -69,7 +63,6 @@ def row_95_a_cancellation_ends_a_handlers_own_retry_loop(trial):
     assert "refund" in saved(worker, uuid)
 
 
-@strict
 def row_95_a_canceled_task_publishes_only_inside_uncancelable(trial):
     worker = trial.worker(functions=FUNCTIONS)
     inside, outside = ({"do": "publish", "name": name, "value": 7} for name in ("inside", "outside"))
@@ -80,7 +73,6 @@ def row_95_a_canceled_task_publishes_only_inside_uncancelable(trial):
     assert {"inside", "outside"} & set(saved(worker, uuid)) == {"inside"}
 
 
-@strict
 def row_95_awaiting_a_compensating_child_outside_uncancelable_raises_the_cancellation(trial):
     worker = trial.worker(functions=FUNCTIONS)
     child = {"do": "call", "name": "undo", "queue": trial.queue, "steps": [wait("never")]}
@@ -97,7 +89,6 @@ def has_only_compensated(trial: Trial, worker: Adapter, uuid: str, calls: int) -
     assert "refund" in saved(worker, uuid)
 
 
-@strict
 def row_99_a_throttled_step_is_not_retried_after_a_cancellation(trial: Trial) -> None:
     worker = trial.worker(functions=FUNCTIONS)
     for policy in ({}, {"max_attempts": 3}):
@@ -108,7 +99,6 @@ def row_99_a_throttled_step_is_not_retried_after_a_cancellation(trial: Trial) ->
         has_only_compensated(trial, worker, uuid, calls=1)
 
 
-@strict
 def row_99_a_throttled_step_whose_error_was_caught_is_not_retried_after_a_cancellation(trial: Trial) -> None:
     worker = trial.worker(functions=FUNCTIONS)
     uuid = trial.submit(saga(skipped_if_failed(effect("one", throttles=True)), wait("go")), function="strict", maxAttempts=5)
@@ -118,7 +108,6 @@ def row_99_a_throttled_step_whose_error_was_caught_is_not_retried_after_a_cancel
     has_only_compensated(trial, worker, uuid, calls=1)
 
 
-@newest
 def row_99_steps_that_exceed_the_time_limit_are_not_retried_after_a_cancellation(trial: Trial) -> None:
     worker = trial.worker(functions=FUNCTIONS, time_limit_s=3)
     hung = [effect("one", cooperative=True), effect("two", cooperative=True, max_attempts=3)]
@@ -128,7 +117,6 @@ def row_99_steps_that_exceed_the_time_limit_are_not_retried_after_a_cancellation
     has_only_compensated(trial, worker, uuid, calls=2)
 
 
-@newest
 @server_rule()
 def row_100_a_submit_waits_behind_a_canceled_task(trial: Trial) -> None:
     worker = trial.worker(functions=FUNCTIONS, concurrency=2)
@@ -151,7 +139,6 @@ def row_100_a_submit_waits_behind_a_canceled_task(trial: Trial) -> None:
     assert trial.result(new) == 2
 
 
-@newest
 @server_rule()
 def row_100_a_submit_does_not_merge_into_a_canceled_task_that_waits_for_a_worker(trial: Trial) -> None:
     worker = trial.worker(functions=FUNCTIONS)

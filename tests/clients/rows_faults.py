@@ -76,7 +76,6 @@ def row_35_an_abandoned_attempt_is_not_delivered_again(trial):
     assert uuid in [lease.uuid for lease in gate.streams()[before].hello.held]
 
 
-@needs("library", "handler_reports")
 def row_35_a_time_limit_ends_a_lease_that_only_the_worker_considers_expired(trial):
     def drop_heartbeats(request):
         kept = [act for act in request.acts if not act.HasField("extend")]
@@ -159,7 +158,7 @@ def row_40_a_result_outlasts_an_outage_longer_than_its_lease(trial):
     assert len(worker.of("begun")) == 1
 
 
-@needs("stream", "handler_reports")
+@needs("stream")
 def row_40_a_resent_result_outlasts_a_timeout_that_the_worker_has_not_noticed(trial):
     gate = trial.gate()
     gate.ask = lambda request: None if any(act.HasField("complete") for act in gate.acts()) else request

@@ -19,7 +19,7 @@ POLLING_LEASE_S = 9
 BEFORE_RETRY_S = 28
 
 
-@needs("lifecycle", "stream", "handler_reports")
+@needs("lifecycle", "stream")
 def row_83_a_receipt_extends_a_lease_whose_delivery_was_slow(trial):
     def drop_heartbeats(request):
         kept = [act for act in request.acts if act.extend.only_handler]
@@ -40,7 +40,6 @@ def row_83_a_receipt_extends_a_lease_whose_delivery_was_slow(trial):
     until(lambda: trial.task(uuid)["task"].get("timeout") == "10", "the extension")
 
 
-@needs("library", "handler_reports")
 def row_83_a_frozen_worker_loses_a_reserved_task_without_starting_it(trial):
     frozen = trial.worker(lease_s=600, concurrency=4)
     trial.ends(trial.submit())
@@ -72,7 +71,7 @@ def shows_abandoned(trial, count, slots):
     return [(int(one.get("abandoned", 0)), int(one.get("abandonedSlots", 0))) for one in workers] == [(count, slots)]
 
 
-@needs("lifecycle", "abandoned_handlers")
+@needs("lifecycle")
 def row_89_a_slot_is_reused_whatever_ends_the_attempt(trial):
     worker = trial.worker(concurrency=4, lease_s=POLLING_LEASE_S, grace_s=600)
     canceled, requeued, failed, _ = (running(trial, worker, STAY, maxAttempts=count) for count in (9, 9, 9, 1))
@@ -91,7 +90,6 @@ def row_89_a_slot_is_reused_whatever_ends_the_attempt(trial):
     assert time.monotonic() < ended_at + BEFORE_RETRY_S
 
 
-@needs("library", "abandoned_handlers")
 def row_89_a_batch_is_abandoned_once_all_of_its_attempts_have_ended(trial):
     hung = [trial.submit(function="bulk", arguments={"n": 10**9, "mode": "work"}) for _ in range(4)]
     worker = trial.worker(concurrency=2, batch_size=2, linger_s=600, grace_s=600)
@@ -103,7 +101,7 @@ def row_89_a_batch_is_abandoned_once_all_of_its_attempts_have_ended(trial):
     until(lambda: shows_abandoned(trial, 1, 0), "one abandoned handler")
 
 
-@needs("lifecycle", "time_limit", "abandoned_handlers")
+@needs("lifecycle", "time_limit")
 def row_90_a_retry_after_the_default_time_limit_occupies_no_slot(trial):
     worker = trial.worker(default_time_limit_s=2)
     hung = trial.submit({**HANG, "first_s": HANG["s"], "s": 0}, priority=1)
@@ -113,7 +111,6 @@ def row_90_a_retry_after_the_default_time_limit_occupies_no_slot(trial):
     trial.ends(hung, patience_s=15)
 
 
-@needs("library", "abandoned_handlers")
 def row_90_a_retry_after_a_lost_lease_waits_only_for_the_functions_time_limit(trial):
     worker = trial.worker(time_limit_s=6, default_time_limit_s=600, lease_s=POLLING_LEASE_S, grace_s=600)
     uuid = running(trial, worker, STAY)
@@ -121,7 +118,6 @@ def row_90_a_retry_after_a_lost_lease_waits_only_for_the_functions_time_limit(tr
     until(lambda: len(worker.of("begun", uuid)) == 2, "the retry", BEFORE_RETRY_S)
 
 
-@needs("library", "abandoned_handlers")
 def row_91_abandoned_handlers_are_bounded_and_shown(trial):
     worker = trial.worker(concurrency=2, max_abandoned=1, lease_s=POLLING_LEASE_S, grace_s=600)
     for uuid in [running(trial, worker, STAY) for _ in range(2)]:
@@ -138,7 +134,6 @@ def row_91_abandoned_handlers_are_bounded_and_shown(trial):
     until(lambda: trial.ends(trial.submit()) and shows_abandoned(trial, 0, 0), "the end of both handlers")
 
 
-@needs("library", "abandoned_handlers")
 def row_91_a_worker_that_an_abandoned_handler_blocks_shows_no_free_slots(trial):
     blocked = trial.worker(concurrency=3, time_limit_s=1, grace_s=600)
     trial.ends(trial.submit(BLOCK, maxAttempts=1), "dead")
@@ -154,8 +149,7 @@ def row_91_a_worker_that_an_abandoned_handler_blocks_shows_no_free_slots(trial):
     until(lambda: trial.ends(trial.submit()) and shows_abandoned(trial, 0, 0), "the end of the handler")
 
 
-@needs("library", "abandoned_handlers")
-def row_91_a_kept_slot_is_reported_to_an_earlier_server_only_in_the_header(trial):
+def row_91_a_kept_slot_is_reported_in_the_header_of_the_next_stream(trial):
     gate = trial.gate()
     between = trial.proxy(gate.port)
     worker = trial.worker(between.address, max_abandoned=0, grace_s=600)
@@ -163,7 +157,6 @@ def row_91_a_kept_slot_is_reported_to_an_earlier_server_only_in_the_header(trial
     waiting = trial.submit()
     until(lambda: shows_abandoned(trial, 1, 1), "the kept slot")
 
-    gate.answer = lambda response: response.ClearField("capabilities") or response
     before = len(gate.streams())
     between.cut()
     stream = until(lambda: gate.streams()[before:], "the next stream")[0]
@@ -171,10 +164,9 @@ def row_91_a_kept_slot_is_reported_to_an_earlier_server_only_in_the_header(trial
     assert not worker.of("begun", waiting)
     worker.do("go")
     trial.ends(waiting)
-    assert not any(request.HasField("abandoned") for request in stream.requests)
 
 
-@needs("lifecycle", "abandoned_handlers")
+@needs("lifecycle")
 def row_92_holds_end_when_their_worker_exits(trial):
     old = trial.worker(concurrency=2, lease_s=LONG_LEASE_S)
     interrupted, canceled = (running(trial, old, HANG, uniqueKey=key) for key in "ab")
@@ -191,7 +183,6 @@ def row_92_holds_end_when_their_worker_exits(trial):
         new.wait("begun", uuid, 15)
 
 
-@needs("library", "abandoned_handlers")
 @server_rule()
 def row_92_a_forced_cancellation_ends_a_hold_and_begins_none(trial):
     worker = trial.worker(concurrency=3, grace_s=600)
@@ -208,7 +199,7 @@ def row_92_a_forced_cancellation_ends_a_hold_and_begins_none(trial):
     trial.ends(trial.submit(uniqueKey="a"))
 
 
-@needs("lifecycle", "abandoned_handlers")
+@needs("lifecycle")
 def row_93_a_kill_during_a_shutdown_makes_no_suspects(trial):
     """On their last attempts, suspects would run one at a time."""
     old = trial.worker(concurrency=2, lease_s=LONG_LEASE_S, grace_s=600)
@@ -254,11 +245,11 @@ def skips_a_stale_task(trial, freezes):
     assert 1 not in [event["attempt"] for event in worker.of("begun", stale)]
 
 
-@needs("lifecycle", "abandoned_handlers")
+@needs("lifecycle")
 def row_94_a_frozen_worker_does_not_start_a_task_whose_key_has_moved_on(trial):
     skips_a_stale_task(trial, freezes=True)
 
 
-@needs("lifecycle", "abandoned_handlers")
+@needs("lifecycle")
 def row_94_a_task_whose_delivery_outlasts_its_lease_does_not_start(trial):
     skips_a_stale_task(trial, freezes=False)

@@ -2,7 +2,6 @@
 
 import base64
 
-from features import needs
 from harness import Trial
 from rows_lookups import claimed
 
@@ -19,7 +18,6 @@ def completed(trial: Trial, result: bytes | None, **fields: bool) -> str:
     return claimed(trial, "CompleteTask", request, **fields)
 
 
-@needs("library", "version_11")
 def row_117_a_join_runs_after_a_failed_part_only_on_request(trial: Trial) -> None:
     client, dead, canceled = trial.adapter(), claimed(trial, "FailTask", DIES), claimed(trial, "CancelTask")
     for options, statuses in [
@@ -30,7 +28,6 @@ def row_117_a_join_runs_after_a_failed_part_only_on_request(trial: Trial) -> Non
         assert [trial.task(join(trial, client, part, **options))["status"] for part in (dead, canceled)] == statuses
 
 
-@needs("library", "version_11")
 def row_118_reading_an_absent_result_of_a_part_fails(trial: Trial) -> None:
     queue = f"{trial.queue}-join"
     trial.worker(queue=queue)

@@ -4,7 +4,6 @@ import time
 from uuid import uuid4
 
 import pytest
-from features import IS_RELEASED_SERVER, needs
 from harness import BY_CONNECT, Refused
 
 from corndogs_client._proto.corndogs_pb2 import ListTasksResponse
@@ -39,7 +38,6 @@ def listed(trial, client, **wanted):
     return [task["uuid"] for task in client.do("list", queue=trial.queue, **wanted)]
 
 
-@needs("library", "task_statuses")
 def row_75_tasks_are_reported_and_listed_by_status(trial):
     client, tasks = trial.adapter(), by_status(trial)
     for status, uuid in tasks.items():
@@ -53,7 +51,6 @@ def row_75_tasks_are_reported_and_listed_by_status(trial):
         listed(trial, client, statuses=["sheduled"])
 
 
-@needs("library", "strict_bulk")
 def row_76_a_unique_key_finds_live_and_finished_tasks(trial):
     client, key = trial.adapter(), {"queue": trial.queue, "unique_key": "order 4711/ü"}
     assert client.do("get", **key) is None
@@ -66,7 +63,6 @@ def row_76_a_unique_key_finds_live_and_finished_tasks(trial):
     assert [trial.state(uuid) for uuid in (finished, live, other)] == ["completed", "canceled", "submitted"]
 
 
-@needs("library", "task_statuses")
 def row_77_lists_follow_submit_or_due_time(trial):
     client, uuids = trial.adapter(), sorted((str(uuid4()) for _ in range(3)), reverse=True)
     for uuid, hours in zip(uuids, (5, 1, 9)):
@@ -76,7 +72,6 @@ def row_77_lists_follow_submit_or_due_time(trial):
     assert listed(trial, client, order="due_time") == [uuids[1], uuids[0], uuids[2]]
 
 
-@needs("library", "strict_bulk")
 def row_78_retrying_and_running_early_are_separate(trial):
     client, tasks = trial.adapter(), by_status(trial)
     for do in ("requeue", "run_now", "cancel_all"):
@@ -93,7 +88,6 @@ def row_78_retrying_and_running_early_are_separate(trial):
     assert trial.task(tasks["running"])["status"] == "running"
 
 
-@needs("library", "task_statuses")
 def row_79_a_finished_task_runs_again_with_its_kept_or_a_new_payload(trial):
     client = trial.adapter()
     client.do("keep_payloads", queue=trial.queue, value=-1)
@@ -121,27 +115,19 @@ def without_capabilities(data):
 
 def row_80_an_older_node_never_widens_a_cancel(trial):
     """An older node ignores unknown fields in protobuf, and rejects them in JSON."""
-    other, filters = trial.submit(), ({"unique_key": "k"}, {"statuses": ["scheduled"]})
-    calls = [(do, wanted) for do in ("list", "cancel_all") for wanted in filters] + [("list", {"order": "due_time"})]
-    if IS_RELEASED_SERVER:
-        client = trial.adapter()
-        calls += [("get", filters[0]), ("run_now", {"statuses": ["scheduled"]}), ("keep_payloads", {"value": 60})]
-    elif trial.client in BY_CONNECT:
-        gate = trial.gate()
-        client = trial.adapter(gate.address)
-        gate.unknown_fields += ["statuses", "uniqueKey", "order"]
+    other, gate = trial.submit(), trial.gate()
+    client = trial.adapter(gate.address)
+    if trial.client in BY_CONNECT:
+        gate.unknown_fields += ["statuses", "uniqueKey"]
     else:
-        gate = trial.gate()
-        client = trial.adapter(gate.address)
         gate.rewrite_response["ListTasks"] = without_capabilities
-    for do, wanted in calls:
-        with pytest.raises(Refused, match="too old"):
-            client.do(do, queue=trial.queue, **wanted)
+    for wanted in {"unique_key": "k"}, {"statuses": ["scheduled"]}:
+        with pytest.raises(Refused, match="too old|unrecognized field"):
+            client.do("cancel_all", queue=trial.queue, **wanted)
     assert trial.state(other) == "submitted"
     assert listed(trial, client, state="submitted") == [client.do("get", uuid=other)["uuid"]]
 
 
-@needs("library", "strict_bulk")
 def row_81_a_bulk_change_spares_tasks_that_are_submitted_meanwhile(trial):
     gate, later = trial.gate(), []
     client = trial.adapter(gate.address)

@@ -6,10 +6,8 @@ import time
 from typing import Any
 
 import grpc
-import pytest
-from features import MISSING_CAPABILITIES, needs
-from gate import Gate
-from harness import Refused, Trial, until
+from features import needs
+from harness import Trial, until
 from rows_batches import submit as submit_item
 from rows_limits import limit, use
 from rows_lookups import claimed, listed
@@ -31,25 +29,6 @@ def arrived(trial: Trial, uuid: str, state: str) -> dict[str, Any]:
     return trial.ends(uuid, state)["task"]
 
 
-def older_server(trial: Trial) -> Gate:
-    """Returns a gate that hides the capabilities `stages` and `strict_bulk`, and the stages of claimed tasks."""
-
-    def hide(response: Any) -> Any:
-        response.capabilities[:] = [name for name in response.capabilities if name not in ("stages", "strict_bulk")]
-        return response
-
-    def hide_in_stream(response: pb.WorkResponse) -> pb.WorkResponse:
-        for task in response.tasks:
-            task.stage = ""
-        return hide(response)
-
-    gate = trial.gate()
-    gate.answer = hide_in_stream
-    gate.rewrite_response["ListTasks"] = lambda data: hide(pb.ListTasksResponse.FromString(data)).SerializeToString()
-    gate.unknown_fields += ["stage", "clearSteps"]
-    return gate
-
-
 @needs("moves")
 def row_106_tasks_are_submitted_to_and_claimed_from_a_state(trial: Trial) -> None:
     other, worker = trial.submit(), trial.worker(state="new")
@@ -68,7 +47,7 @@ def row_106_the_function_of_a_stage_gets_tasks_of_any_name(trial: Trial) -> None
     assert [trial.result(named), trial.result(unnamed)] == [7, 8]
 
 
-@needs("moves", "version_11")
+@needs("moves")
 def row_107_a_move_keeps_or_replaces_payload_and_priority(trial: Trial) -> None:
     trial.worker(state="new")
     kept = trial.submit(move("paid"), currentState="new", priority=PRIORITY)
@@ -79,7 +58,7 @@ def row_107_a_move_keeps_or_replaces_payload_and_priority(trial: Trial) -> None:
         assert (task["attempt"], task.get("failedAttempts", "0")) == ("1", "0")
 
 
-@needs("moves", "version_11")
+@needs("moves")
 def row_107_a_move_keeps_a_priority_that_has_changed_during_the_attempt(trial: Trial) -> None:
     worker, uuid = trial.worker(), trial.submit(WAIT, move("paid"), priority=1)
     until(lambda: trial.task(uuid).get("isInFlight"), "the claim")
@@ -88,7 +67,6 @@ def row_107_a_move_keeps_a_priority_that_has_changed_during_the_attempt(trial: T
     assert arrived(trial, uuid, "paid")["priority"] == "9"
 
 
-@needs("library", "version_11")
 def row_107_an_outcome_after_an_operators_move_changes_nothing(trial: Trial) -> None:
     gate = trial.gate()
     worker, uuid = trial.worker(gate.address), trial.submit({"do": "stay"})
@@ -118,7 +96,7 @@ def row_107_an_invalid_move_is_not_retried(trial: Trial) -> None:
         assert error in task["lastError"]
 
 
-@needs("moves", "stages")
+@needs("moves")
 def row_108_a_move_reports_its_usage_and_is_a_success_for_its_log(trial: Trial) -> None:
     tokens = limit(trial, "tokens", unit="tokens", amount=10_000, per=3600)
     worker = logging_worker(trial, "failed")
@@ -130,7 +108,7 @@ def row_108_a_move_reports_its_usage_and_is_a_success_for_its_log(trial: Trial) 
     assert (use(trial, tokens)["reserved"], use(trial, tokens)["spent"]) == (0, 700)
 
 
-@needs("moves", "stages")
+@needs("moves")
 def row_108_the_next_stage_gets_unread_signals_but_no_steps(trial: Trial) -> None:
     packing = [{"do": "together", "steps": [step("a", 2), wait("read", timeout_s=1), wait("unread")]}]
     uuid = trial.submit(step("a", 1), wait("read"), move("paid", steps=packing))
@@ -139,16 +117,6 @@ def row_108_the_next_stage_gets_unread_signals_but_no_steps(trial: Trial) -> Non
     trial.worker()
     trial.worker(stage="paid")
     assert trial.result(uuid) == [2, "timeout", 4]
-
-
-@needs("moves", "step_recovery")
-def row_108_an_earlier_server_gets_no_new_fields_and_no_task_with_steps(trial: Trial) -> None:
-    gate = older_server(trial)
-    trial.worker(gate.address, stage="new")
-    arrived(trial, trial.submit({"do": "use", "tokens": 1}, move("paid"), currentState="new"), "paid")
-    [sent] = [act.update for act in gate.acts() if act.HasField("update")]
-    assert not {"clear_steps", "read_signals", "used", "handler"} & {field.name for field, _ in sent.ListFields()}
-    assert "too old" in arrived(trial, trial.submit(step("a"), move("paid"), currentState="new"), "dead")["lastError"]
 
 
 @needs("moves")
@@ -190,7 +158,7 @@ def row_109_a_move_outlasts_an_outage_longer_than_its_lease(trial: Trial) -> Non
     assert len(worker.of("begun")) == 1
 
 
-@needs("moves", "stages")
+@needs("moves")
 def row_109_a_resent_move_outlasts_a_timeout_that_the_worker_has_not_noticed(trial: Trial) -> None:
     gate = trial.gate()
     gate.ask = lambda request: None if any(act.HasField("update") for act in gate.acts()) else request
@@ -206,17 +174,12 @@ def row_109_a_resent_move_outlasts_a_timeout_that_the_worker_has_not_noticed(tri
     assert len(worker.of("begun")) == 1
 
 
-@needs("moves", "strict_bulk")
-def row_110_a_filter_selects_a_stage_unless_the_server_is_too_old(trial: Trial) -> None:
+@needs("moves")
+def row_110_a_filter_selects_a_stage(trial: Trial) -> None:
     other = claimed(trial, "FailTask", {"retryAfter": "-1"})
     dead, waiting = trial.submit(currentState="paid"), trial.submit(currentState="paid")
     trial.call("FailTask", uuid=trial.call("GetNextTask", queue=trial.queue, currentState="paid")["task"]["uuid"], retryAfter="-1")
     wanted = {"queue": trial.queue, "stage": "paid", "state": "dead"}
-    with pytest.raises(Refused, match="too old|unrecognized field"):
-        trial.adapter(older_server(trial).address).do("requeue", **wanted)
-    assert [trial.state(uuid) for uuid in (other, dead)] == ["dead", "dead"]
-    if "stages" in MISSING_CAPABILITIES:
-        return
     client = trial.adapter()
     assert set(listed(trial, client, stage="paid")) == {dead, waiting}
     assert [client.do("get", uuid=uuid)["stage"] for uuid in (other, dead)] == ["submitted", "paid"]

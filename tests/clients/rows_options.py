@@ -5,12 +5,11 @@ import json
 import re
 
 import pytest
-from features import needs, server_rule
+from features import server_rule
 from harness import Refused, Trial, until
 from rows_step_recovery import effect, respond
 from rows_tasks import S
 
-newest = needs("library", "strict_cancel")
 COLLISION = r"the functions \W*act\W* and \W*other\W* used the same unique key"
 
 
@@ -18,7 +17,6 @@ def submit(trial, adapter, **options):
     return adapter.do("submit", function="act", arguments={"steps": []}, queue=trial.queue, **options)
 
 
-@newest
 def row_96_a_submit_gets_no_result_of_another_function(trial):
     holder, adapter = trial.submit(function="other", uniqueKey="k"), trial.adapter()
     assert submit(trial, adapter, unique_key="k", shares_key=True) == holder
@@ -31,7 +29,6 @@ def row_96_a_submit_gets_no_result_of_another_function(trial):
     assert len(re.findall(COLLISION, adapter.log())) == 1
 
 
-@newest
 def row_96_a_replacement_of_another_function_is_a_new_task(trial):
     holder, adapter = trial.submit(function="other", uniqueKey="k"), trial.adapter()
     uuid = submit(trial, adapter, unique_key="k", unique_mode="replace")
@@ -40,7 +37,6 @@ def row_96_a_replacement_of_another_function_is_a_new_task(trial):
     assert trial.state(holder) == "canceled"
 
 
-@newest
 def row_96_a_worker_warns_about_the_keys_that_its_handlers_use(trial):
     worker, elsewhere = trial.worker(), f"{trial.queue}-next"
     trial.submit(function="other", uniqueKey="k", queue=elsewhere)
@@ -51,7 +47,6 @@ def row_96_a_worker_warns_about_the_keys_that_its_handlers_use(trial):
     until(lambda: "its own task's unique key" in worker.log(), "a warning about the handler's own key")
 
 
-@needs("library", "canceled_keys")
 @server_rule()
 def row_96_a_replacement_continues_the_waiting_task_of_an_alias(trial: Trial) -> None:
     for mode in ("REPLACE", "DEBOUNCE"):
@@ -64,7 +59,6 @@ def row_96_a_replacement_continues_the_waiting_task_of_an_alias(trial: Trial) ->
                 assert json.loads(base64.b64decode(trial.task(holder)["task"]["payload"])) == {"n": 2}
 
 
-@needs("library", "canceled_keys")
 def row_97_a_first_retry_delay_gets_the_default_cap_and_no_jitter(trial):
     adapter = trial.adapter()
     for initial_s, cap_s in (10, 3600), (7200, 7200):
@@ -73,7 +67,6 @@ def row_97_a_first_retry_delay_gets_the_default_cap_and_no_jitter(trial):
         assert (int(task["maxAttempts"]), int(backoff["cap"]), backoff.get("jitterPercent")) == (25, cap_s, None)
 
 
-@needs("library", "canceled_keys")
 @server_rule()
 def row_97_a_queues_backoff_gets_no_jitter(trial: Trial) -> None:
     trial.call("SetQueue", queue=trial.queue, defaultRetryBackoff={"initial": 60})
@@ -81,7 +74,6 @@ def row_97_a_queues_backoff_gets_no_jitter(trial: Trial) -> None:
     assert (backoff["initial"], backoff.get("jitterPercent")) == ("60", None)
 
 
-@newest
 def row_97_a_steps_first_retry_delay_gets_no_jitter(trial: Trial) -> None:
     worker = trial.worker()
     uuid = trial.submit(effect("one", backoff_s=3000))

@@ -43,7 +43,7 @@ def row_62_declared_max_attempts_apply_to_a_task_without_any(trial):
     assert [event["last"] for event in worker.of("begun", unlimited)] == [False]
 
 
-@needs("release")
+@needs()
 def row_63_a_release_keeps_an_operators_priority_and_uses_no_attempt(trial):
     worker = trial.worker()
     uuid = trial.submit(WAIT, maxAttempts=1)
@@ -56,7 +56,6 @@ def row_63_a_release_keeps_an_operators_priority_and_uses_no_attempt(trial):
     are_back(trial, [uuid])
 
 
-@needs("library", "release")
 def row_64_a_task_that_one_worker_cannot_run_goes_to_another(trial):
     # A delay that grows with the attempts and applies to all workers would outlast this row.
     uuid = with_earlier_attempts(trial, 12, not_tried=True)
@@ -66,7 +65,7 @@ def row_64_a_task_that_one_worker_cannot_run_goes_to_another(trial):
     assert "failedAttempts" not in trial.ends(uuid)["task"]
 
 
-@needs("weights", "queue_weights")
+@needs("weights")
 def row_65_queues_are_served_in_proportion_to_their_weights(trial):
     queue = f"{trial.queue}-heavy"
     for _ in range(12):
@@ -75,23 +74,3 @@ def row_65_queues_are_served_in_proportion_to_their_weights(trial):
     worker = trial.worker(queue_weights={queue: 3})
     until(lambda: len(worker.of("begun")) >= 12, "twelve tasks")
     assert 8 <= sum(event["task"] in heavy for event in worker.of("begun")[:12]) <= 10
-
-
-@needs("stream", "weights")
-def row_66_without_capabilities_a_worker_uses_the_earlier_operations(trial):
-    """A worker can fail over to a node that has not been upgraded yet."""
-    gate = trial.gate()
-    between = trial.proxy(gate.port)
-    worker = trial.worker(between.address, queue_weights={trial.queue: 2})
-    trial.ends(trial.submit())
-    gate.answer = lambda response: response.ClearField("capabilities") or response
-    between.cut()
-    until(lambda: len(gate.streams()) > 1, "the next stream")
-    trial.ends(trial.submit(FAIL, maxAttempts=1), "dead")
-    uuid = trial.submit(WAIT, maxAttempts=1)
-    worker.wait("begun", uuid)
-    worker.logs("(?i)weight")
-    worker.process.terminate()
-    assert worker.ended() == 0
-    are_back(trial, [uuid])
-    assert not any(act.HasField("release") or act.fail.HasField("fallback_backoff") for act in gate.acts())

@@ -5,7 +5,6 @@ import json
 import signal
 import time
 
-from features import needs
 from harness import until
 from rows_limits import limit
 from rows_tasks import STAY, WAIT, are_back
@@ -68,7 +67,6 @@ def row_57_a_polling_worker_does_not_prefetch(trial):
     holds_only_the_running_task(trial, gate.address)
 
 
-@needs("library", "release")
 def row_57_rate_limited_tasks_are_not_prefetched(trial):
     limit(trial, "calls", amount=100, per=60)
     holds_only_the_running_task(trial)
@@ -178,7 +176,6 @@ def row_59_a_prefetched_task_never_starts_after_a_pause_longer_than_its_lease(tr
     never_starts(trial, worker, expired)
 
 
-@needs("library", "release")
 def row_59_a_prefetched_task_never_starts_after_its_expiry(trial):
     worker, _ = busy_worker(trial, prefetch=1, lease_s=9)
     uuid = trial.submit(expiresIn=2)
@@ -195,7 +192,6 @@ def submit_backlog(trial, count):
     trial.call("SubmitTasks", tasks=[{"queue": trial.queue, "payload": payload, "metadata": {"function": "act"}}] * count)
 
 
-@needs("library", "handler_reports")
 def row_84_a_backlog_of_short_tasks_is_prefetched_automatically(trial):
     gate, seen = trial.gate(), {"credit": 0, "tasks": 0, "overdraft": 0}
 
@@ -251,17 +247,14 @@ def returns_tasks_behind(trial, step):
         assert not trial.ends(uuid)["task"].get("failedAttempts")
 
 
-@needs("library", "release")
 def row_84_prefetched_tasks_behind_a_slow_handler_return_to_the_queue(trial):
     returns_tasks_behind(trial, WAIT)
 
 
-@needs("library", "release")
 def row_84_prefetched_tasks_behind_a_blocking_handler_return_to_the_queue(trial):
     returns_tasks_behind(trial, {"do": "block"})
 
 
-@needs("library", "release")
 def row_84_returned_tasks_keep_their_order(trial):
     running, *stuck = trial.submit(WAIT), trial.submit(), trial.submit(), trial.submit()
     worker = trial.worker(overdrawing_gate(trial).address, prefetch="auto")

@@ -17,7 +17,6 @@ def rejection(adapter, queue, **options):
     return refused.value
 
 
-@needs("library", "reasons")
 def row_67_an_error_has_the_servers_reason(trial):
     adapter = trial.adapter()
     uuid = trial.submit()
@@ -27,7 +26,6 @@ def row_67_an_error_has_the_servers_reason(trial):
     assert {outcome["error"].get("reason") for outcome in outcomes} == {"queue_full"}
 
 
-@needs("library", "reasons")
 def row_67_a_lost_lease_is_recognized_whatever_the_message(trial):
     gate = trial.gate()
 
@@ -50,7 +48,7 @@ def row_67_a_lost_lease_is_recognized_whatever_the_message(trial):
     assert not any(act.fail.retry_after < 0 for act in gate.acts())
 
 
-@needs("stream", "reasons")
+@needs("stream")
 def row_67_a_full_disk_delays_a_completion_without_a_reconnect(trial):
     gate = trial.gate()
     rejected, unanswered = [], set()

@@ -10,10 +10,10 @@ from harness import until
 SUBMITS = 20
 
 
-def slow_gate(trial, shared_code=None):
-    """A gate that delays every call, so that submits overlap. It rejects SubmitEach with the code, if there is one."""
+def slow_gate(trial):
+    """A gate that delays every call, so that submits overlap."""
     gate = trial.gate()
-    gate.refuse = lambda call: time.sleep(0.1) or (shared_code if call.method == "SubmitEach" else None)
+    gate.refuse = lambda call: time.sleep(0.1)
     return gate
 
 
@@ -113,12 +113,3 @@ def row_55_a_shared_submit_with_an_unknown_outcome_is_retried(trial):
     gate.change_results = forget
     submit_until_shared(trial, trial.adapter(gate.address), gate)
     are_retried_alone(gate)
-
-
-def row_56_without_submit_each_submits_go_alone(trial):
-    gate = slow_gate(trial, StatusCode.UNIMPLEMENTED)
-    adapter = trial.adapter(gate.address)
-    submit_until_shared(trial, adapter, gate)
-    before = len(gate.calls)
-    adapter.do("submit_concurrently", submits=[numbered(trial.queue, number) for number in range(SUBMITS)])
-    assert [call.method for call in gate.calls[before:]] == ["SubmitTask"] * SUBMITS

@@ -1,12 +1,10 @@
 """Rows about timeouts, deadlines beside steps, and deploys, which generated programs don't reach."""
 
-from features import needs
 from harness import until
-from rows_step_recovery import BOTH, effect, listed, prompts, recovery, respond
+from rows_step_recovery import BOTH, effect, listed, prompts, respond
 from rows_steps import signal, step, suspended_on, wait
 from step_model.driver import encode
 
-ordered = needs("library", "step_order")
 DIE = {"do": "fail_first", "times": 1}
 
 
@@ -29,7 +27,6 @@ def deploy(trial, uuid, *steps):
     trial.call("UpdateTask", uuid=uuid, queue=trial.queue, currentState="dead", newState="submitted", payload=payload)
 
 
-@recovery
 def row_85_a_saga_catches_the_timeout_of_a_hung_step(trial):
     worker = trial.worker()
     for cooperative in (False, True):
@@ -40,7 +37,6 @@ def row_85_a_saga_catches_the_timeout_of_a_hung_step(trial):
         assert trial.call("GetSteps", uuid=uuid)["steps"][0]["failure"]["errorType"] == "TimeoutError"
 
 
-@ordered
 def row_86_a_deadline_passes_while_another_branch_runs_a_step(trial):
     worker = trial.worker()
     uuid = trial.submit(together(effect("work"), listed(sleep("deadline"), effect("alarm"))))
@@ -49,7 +45,6 @@ def row_86_a_deadline_passes_while_another_branch_runs_a_step(trial):
     assert trial.result(uuid) == [2, [None, 1]]
 
 
-@ordered
 def row_86_one_branch_compensates_while_another_is_canceled(trial):
     worker = trial.worker(functions=BOTH)
     refund = {"do": "uncancelable", "steps": [effect("refund")]}
@@ -65,7 +60,6 @@ def row_86_one_branch_compensates_while_another_is_canceled(trial):
     assert "charge" not in prompts(worker, uuid)
 
 
-@ordered
 def row_87_a_replay_passes_over_removed_steps(trial):
     trial.worker(time_limit_s=5)
     removed = [step(f"removed-{number}") for number in range(15)]
@@ -75,7 +69,6 @@ def row_87_a_replay_passes_over_removed_steps(trial):
     assert trial.result(uuid) == list(range(15))
 
 
-@recovery
 def row_87_a_worker_declines_a_race_whose_winner_it_lacks(trial):
     uuid = trial.submit(race(wait("old"), wait("new")), DIE, maxAttempts=1)
     signal(trial, uuid, "new", 1)
@@ -85,7 +78,6 @@ def row_87_a_worker_declines_a_race_whose_winner_it_lacks(trial):
     assert trial.task(uuid)["task"]["currentState"] != "dead"
 
 
-@ordered
 def row_88_a_signal_that_lost_its_race_passes_on_only_if_it_was_sent_to_the_key(trial):
     worker = trial.worker()
     rest = listed(wait("cancel"), wait("approve", timeout_s=1))
@@ -98,7 +90,6 @@ def row_88_a_signal_that_lost_its_race_passes_on_only_if_it_was_sent_to_the_key(
     assert trial.result(trial.ends(uuid)["nextUuid"]) == [2, "timeout"]
 
 
-@ordered
 def row_87_a_patch_in_one_branch_keeps_the_saved_order(trial):
     def program(*patch):
         first = listed(*patch, step("a"), {"do": "push", "value": 1})
@@ -115,7 +106,6 @@ def row_87_a_patch_in_one_branch_keeps_the_saved_order(trial):
     assert (sorted if trial.client == "go" else list)(trial.result(uuid)) == [1, 2]
 
 
-@ordered
 def row_86_a_poll_opens_a_deadline_that_has_passed_and_the_signal_beside_it(trial):
     worker = trial.worker()
     alarm = listed(sleep("start"), sleep("deadline") | {"s": 0}, effect("alarm"))
@@ -127,7 +117,6 @@ def row_86_a_poll_opens_a_deadline_that_has_passed_and_the_signal_beside_it(tria
     trial.ends(uuid)
 
 
-@ordered
 def row_86_a_step_whose_error_was_caught_does_not_run_again_after_a_cancellation(trial):
     worker = trial.worker(functions=BOTH)
     uuid = trial.submit({"do": "try", "steps": [effect("charge")], "catch": {"step": [wait("card")]}}, function="cancelable")
@@ -138,7 +127,6 @@ def row_86_a_step_whose_error_was_caught_does_not_run_again_after_a_cancellation
     assert prompts(worker, uuid) == ["charge"]
 
 
-@ordered
 def row_86_a_stopped_wait_stays_stopped_when_its_signal_arrives(trial):
     worker = trial.worker(functions=BOTH)
     branches = together(wait("a"), wait("b"), listed(wait("late"), {"do": "push", "value": 1}), limit=2, settles=True)

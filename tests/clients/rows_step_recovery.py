@@ -1,12 +1,10 @@
 """Rows about the failures, cancellations and messages that generated programs don't reach."""
 
 import pytest
-from features import needs
 from harness import Refused, until
 from rows_steps import signal, step, suspended_on, wait
 from step_model.driver import encode
 
-recovery = needs("library", "step_recovery")
 BOTH = ["act", "cancelable"]
 
 
@@ -41,7 +39,6 @@ def saved(worker, uuid):
     return [each["name"] for each in worker.do("steps", uuid=uuid) if each["source"] == "worker"]
 
 
-@recovery
 def row_69_a_send_submits_its_task_and_gets_the_reply(trial):
     worker = trial.worker()
     chat = {"queue": trial.queue, "unique_key": "chat", "topic": "chat"}
@@ -53,7 +50,6 @@ def row_69_a_send_submits_its_task_and_gets_the_reply(trial):
     assert worker.do("send", **chat, value=2, steps=steps, timeout_s=30) == {"uuid": uuid, "reply": 9}
 
 
-@recovery
 def row_69_unread_messages_and_signals_pass_to_the_next_task(trial):
     rest = listed(receive("a"), receive("b"), wait("early"), wait("late"), wait("read", timeout_s=1))
     following = {"do": "continue", "queue": trial.queue, "unique_key": "chat", "steps": [rest]}
@@ -69,7 +65,6 @@ def row_69_unread_messages_and_signals_pass_to_the_next_task(trial):
     assert trial.result(trial.ends(uuid)["nextUuid"]) == [2, 3, 5, 6, "timeout"]
 
 
-@recovery
 def row_70_values_and_progress_are_readable(trial):
     worker = trial.worker()
     one, two, total = ({"do": "publish", "name": name, "value": n} for n, name in enumerate(["at-9", "at-10", "total"]))
@@ -86,7 +81,6 @@ def row_70_values_and_progress_are_readable(trial):
         worker.do("value", uuid=uuid, name="other", timeout_s=600)
 
 
-@recovery
 def row_71_a_long_step_sees_the_cancellation_and_is_saved(trial):
     worker = trial.worker(functions=BOTH, lease_s=6)
     uuid = trial.submit(refunded_on_cancel(effect("pack", until_cancel=True), step("ship")), function="cancelable")
@@ -96,7 +90,6 @@ def row_71_a_long_step_sees_the_cancellation_and_is_saved(trial):
     assert saved(worker, uuid) == ["charge", "pack", "refund"]
 
 
-@recovery
 def row_71_a_canceled_dead_task_compensates_unless_forced(trial):
     worker = trial.worker(functions=BOTH)
     for policy, force in (({}, False), ({"max_attempts": 1}, False), ({}, True)):
@@ -108,7 +101,6 @@ def row_71_a_canceled_dead_task_compensates_unless_forced(trial):
         assert saved(worker, uuid) == (["charge"] if force else ["charge", "refund"])
 
 
-@recovery
 def row_71_a_child_compensates_before_its_parent(trial):
     worker = trial.worker(functions=BOTH)
     steps = [refunded_on_cancel(wait("never"))]
@@ -121,7 +113,6 @@ def row_71_a_child_compensates_before_its_parent(trial):
     assert [each["task"] for each in worker.of("step") if each["name"] == "refund"] == [child, parent]
 
 
-@recovery
 def row_72_a_stopping_worker_starts_no_new_step(trial):
     worker = trial.worker(grace_s=600)
     uuid = trial.submit(effect("one"), effect("two"))
@@ -134,7 +125,6 @@ def row_72_a_stopping_worker_starts_no_new_step(trial):
     assert trial.history(uuid) == ["submitted", "claimed", "released"]
 
 
-@recovery
 def row_73_a_caught_step_fails_at_most_max_attempts_times(trial):
     worker = trial.worker()
     fallback = {"do": "try", "steps": [effect("quote")], "catch": {"step": [step("default", 7)]}}
@@ -147,7 +137,6 @@ def row_73_a_caught_step_fails_at_most_max_attempts_times(trial):
     assert trial.result(uuid) == [7, 0, 1, 2]
 
 
-@recovery
 def row_73_a_requeue_finishes_an_interrupted_compensation(trial):
     worker = trial.worker()
     saga = {"do": "try", "steps": [effect("ship")], "catch": {"step": [effect("refund")]}, "if_last": True}
@@ -164,7 +153,6 @@ def row_73_a_requeue_finishes_an_interrupted_compensation(trial):
     assert trial.result(uuid) == 7
 
 
-@recovery
 def row_74_a_patch_applies_only_ahead_of_a_task(trial):
     trial.worker()
     uuid = trial.submit(step("a"), {"do": "fail_first", "times": 1}, maxAttempts=1)
@@ -177,7 +165,6 @@ def row_74_a_patch_applies_only_ahead_of_a_task(trial):
     assert trial.result(uuid) == [False, 1, True, 1, 2]
 
 
-@recovery
 def row_82_a_signal_wins_a_race_after_earlier_messages_and_before_later_ones(trial):
     races = [{"do": "race", "name": f"race-{n}", "of": [wait("done"), receive(f"message-{n}")]} for n in range(3)]
     uuid, client = trial.submit(listed(*races)), trial.adapter()

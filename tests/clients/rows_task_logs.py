@@ -14,7 +14,6 @@ from rows_tasks import STAY, WAIT
 from corndogs_client._proto import logs_pb2 as pb
 
 FAIL = {"do": "fail", "text": "it failed", "cause": "a cause"}
-needs_logs = needs("task_logs", "task_log_calls")
 
 
 def log(text: str, times: int = 1) -> dict[str, object]:
@@ -50,7 +49,7 @@ def row_103_the_last_progress_outlasts_a_failover_without_a_stream(trial: Trial)
     assert trial.ends(uuid, "dead")["task"].get("progress") == {"done": "1", "total": "1", "text": "rows"}
 
 
-@needs_logs
+@needs("task_logs")
 def row_104_no_log_is_sent_by_default(trial: Trial) -> None:
     gate = trial.gate()
     worker = trial.worker(gate.address)
@@ -59,7 +58,7 @@ def row_104_no_log_is_sent_by_default(trial: Trial) -> None:
     assert (worker.ended(), gate.of("WriteTaskLogs")) == (0, [])
 
 
-@needs_logs
+@needs("task_logs")
 def row_104_concurrent_attempts_have_their_own_logs_until_the_exit(trial: Trial) -> None:
     worker = logging_worker(trial, "ALL", concurrency=10)
     uuids = [trial.submit(WAIT, log(f"line of task {number},", 20)) for number in range(10)]
@@ -73,7 +72,7 @@ def row_104_concurrent_attempts_have_their_own_logs_until_the_exit(trial: Trial)
     assert "line of task 0, 0" in worker.log()
 
 
-@needs_logs
+@needs("task_logs")
 def row_104_failed_mode_shows_a_running_attempt_and_discards_it_on_completion(trial: Trial) -> None:
     worker = logging_worker(trial, "failed")
     uuid = trial.submit(log("line"), {"do": "fail_first", "times": 1}, WAIT)
@@ -83,7 +82,7 @@ def row_104_failed_mode_shows_a_running_attempt_and_discards_it_on_completion(tr
     assert lines(trial.await_log(uuid, "line 0", attempt=1), "line") == ["line 0"]
 
 
-@needs_logs
+@needs("task_logs")
 def row_104_a_handler_logs_after_its_attempt_has_ended(trial: Trial) -> None:
     worker = logging_worker(trial, "failed")
     uuid = trial.submit(log("line before"), STAY, log("line after"))
@@ -94,7 +93,7 @@ def row_104_a_handler_logs_after_its_attempt_has_ended(trial: Trial) -> None:
     assert lines(trial.await_log(uuid, "after", attempt=1), "line") == ["line before 0", "line after 0"]
 
 
-@needs_logs
+@needs("task_logs")
 def row_105_a_flood_keeps_its_start_and_its_end(trial: Trial) -> None:
     logging_worker(trial, "failed")
     uuid = trial.submit(log("line " + "x" * 900, 200), log("y" * 5000), log("last line"), FAIL, maxAttempts=1)
@@ -105,7 +104,7 @@ def row_105_a_flood_keeps_its_start_and_its_end(trial: Trial) -> None:
     assert re.search("y{4000} ?.*truncated", text)
 
 
-@needs_logs
+@needs("task_logs")
 def row_105_a_rejected_log_is_sent_again(trial: Trial) -> None:
     gate = trial.gate()
     gate.refuse = lambda call: grpc.StatusCode.PERMISSION_DENIED if call.method == "WriteTaskLogs" else None
@@ -118,7 +117,7 @@ def row_105_a_rejected_log_is_sent_again(trial: Trial) -> None:
     assert not any(call.key for call in gate.of("WriteTaskLogs"))
 
 
-@needs_logs
+@needs("task_logs")
 def row_105_a_page_that_the_server_drops_is_sent_again(trial: Trial) -> None:
     gate, dropped_pages, indexes = trial.gate(), {1}, list[int]()
 
@@ -144,18 +143,6 @@ def row_105_a_page_that_the_server_drops_is_sent_again(trial: Trial) -> None:
 
 
 @needs("task_logs")
-def row_105_an_earlier_server_causes_one_warning_and_changes_no_outcome(trial: Trial) -> None:
-    gate = trial.gate()
-    gate.refuse = lambda call: grpc.StatusCode.UNIMPLEMENTED if call.method == "WriteTaskLogs" else None
-    worker = logging_worker(trial, "all", gate)
-    for _ in range(3):
-        trial.ends(trial.submit(log("line"), FAIL, maxAttempts=1), "dead")
-        worker.logs("task logs")
-    trial.ends(trial.submit(log("line")))
-    assert worker.log().count("task logs") == 1
-
-
-@needs_logs
 def row_112_no_outcome_waits_for_a_log_call_that_hangs(trial: Trial) -> None:
     gate, may_continue = trial.gate(), threading.Event()
     gate.refuse = lambda call: call.method == "WriteTaskLogs" and may_continue.wait() and None or None
@@ -177,7 +164,7 @@ def record(case: str) -> dict[str, object]:
     return {"do": "log_record", "case": case}
 
 
-@needs("log_records", "task_log_calls")
+@needs("log_records")
 def row_113_nothing_is_stored_that_the_application_suppresses_or_masks(trial: Trial) -> None:
     worker = logging_worker(trial, "all")
     uuid = trial.submit(record("suppressed"), record("masked"), log("last"))
@@ -188,7 +175,7 @@ def row_113_nothing_is_stored_that_the_application_suppresses_or_masks(trial: Tr
         assert "hidden" not in text and "hunter2" not in text
 
 
-@needs("log_records", "task_log_calls")
+@needs("log_records")
 def row_113_the_fields_that_the_application_prints_are_stored(trial: Trial) -> None:
     worker = logging_worker(trial, "all")
     stored = trial.await_log(trial.submit(record("fields"), log("last")), "last 0")
@@ -197,7 +184,7 @@ def row_113_the_fields_that_the_application_prints_are_stored(trial: Trial) -> N
         assert all(part in text for part in ("payment declined", "order", "4711", "card_expired")), text
 
 
-@needs("log_records", "task_log_calls")
+@needs("log_records")
 def row_114_capture_changes_neither_the_outcome_nor_the_applications_output(trial: Trial) -> None:
     outputs = []
     for mode in "off", "all":
@@ -214,7 +201,7 @@ def row_114_capture_changes_neither_the_outcome_nor_the_applications_output(tria
     trial.await_log(uuid, "last 0")
 
 
-@needs("progress_bars", "task_log_calls")
+@needs("progress_bars")
 def row_115_a_progress_bar_displaces_no_other_line(trial: Trial) -> None:
     logging_worker(trial, "all")
     bar = {"do": "bar", "times": 3000}

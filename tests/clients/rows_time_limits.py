@@ -10,7 +10,7 @@ from rows_prefetch import await_claim
 from rows_tasks import STAY, WAIT
 
 
-@needs("lifecycle", "queue_time_limit")
+@needs("lifecycle")
 def row_102_a_queues_time_limit_cancels_the_handler_and_holds_its_ordering_key(trial: Trial) -> None:
     trial.call("SetQueue", queue=trial.queue, timeLimit=1, orderBy=["account"])
     worker = trial.worker(concurrency=3)
@@ -29,7 +29,6 @@ def row_102_a_queues_time_limit_cancels_the_handler_and_holds_its_ordering_key(t
     assert starts == [(hung, 1), (hung, 2), (following, 1)]
 
 
-@needs("library", "queue_time_limit")
 def row_102_a_queues_time_limit_does_not_count_the_wait_of_prefetched_tasks(trial: Trial) -> None:
     worker = trial.worker(prefetch=3)
     slow = [trial.submit(WAIT, maxAttempts=2, retryBackoff={"initial": 600}) for _ in range(2)]
@@ -46,7 +45,7 @@ def row_102_a_queues_time_limit_does_not_count_the_wait_of_prefetched_tasks(tria
         assert trial.task(uuid)["status"] == "retrying"
 
 
-@needs("lifecycle", "overruns")
+@needs("lifecycle")
 def row_116_the_retry_after_a_queues_time_limit_waits_for_the_handlers_end(trial: Trial) -> None:
     trial.call("SetQueue", queue=trial.queue, timeLimit=1)
     first = trial.worker(lease_s=POLLING_LEASE_S)
@@ -69,7 +68,7 @@ def failed_at(trial: Trial, uuid: str) -> int:
     return next(int(each["time"]) for each in transitions if "time limit" in each.get("error", ""))
 
 
-@needs("lifecycle", "stacks", "overruns")
+@needs("lifecycle", "stacks")
 def row_116_a_queues_time_limit_reports_the_handlers_stack(trial: Trial) -> None:
     trial.call("SetQueue", queue=trial.queue, timeLimit=1)
     trial.worker(lease_s=POLLING_LEASE_S)

@@ -25,7 +25,7 @@ import rows_streams
 import rows_task_logs
 import rows_tasks
 import rows_time_limits
-from features import MISSING_CAPABILITIES, applies, needs_of
+from features import applies
 from harness import WORKERS
 
 MODULES = [
@@ -72,7 +72,7 @@ SLOW_ROWS = {
     rows_handlers.row_90_a_retry_after_a_lost_lease_waits_only_for_the_functions_time_limit,
     rows_handlers.row_91_abandoned_handlers_are_bounded_and_shown,
     rows_handlers.row_91_a_worker_that_an_abandoned_handler_blocks_shows_no_free_slots,
-    rows_handlers.row_91_a_kept_slot_is_reported_to_an_earlier_server_only_in_the_header,
+    rows_handlers.row_91_a_kept_slot_is_reported_in_the_header_of_the_next_stream,
     rows_handlers.row_92_holds_end_when_their_worker_exits,
     rows_handlers.row_93_a_kill_during_a_shutdown_makes_no_suspects,
     rows_handlers.row_94_a_frozen_worker_does_not_start_a_task_whose_key_has_moved_on,
@@ -138,8 +138,6 @@ def parameter(row, client, polls):
     marks = []
     if polls or client not in QUICK_CLIENTS or row in SLOW_ROWS:
         marks.append(pytest.mark.slow)
-    if missing := needs_of(row) & MISSING_CAPABILITIES:
-        marks.append(pytest.mark.skip(f"optional: a released server lacks {sorted(missing)}"))
     # A known failure that passes fails the suite: its line has to go.
     if reason := KNOWN.pop((client, name), None):
         marks.append(pytest.mark.xfail(reason=reason, strict=True))

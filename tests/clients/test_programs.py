@@ -9,7 +9,6 @@ import pytest
 from branch_model import generator as branch_generator
 from branch_model.ledger import BranchRun, cancel_points
 from branch_model.world import BranchDriver, execute_in_process
-from features import IS_RELEASED_SERVER, MISSING_CAPABILITIES
 from harness import ADAPTERS, Trial
 from seeds import SEED
 from servers import Server
@@ -20,13 +19,12 @@ from step_model.generator import CANCEL_HANDLERS, generate
 from step_model.run import Run, boundaries, check, suspensions
 from step_model.scheduling import Limits, OrderingKeys
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(IS_RELEASED_SERVER, reason="optional: needs step_recovery")]
+pytestmark = pytest.mark.slow
 
 SEEDS = range(*map(int, os.environ.get("CORNDOGS_TEST_SEEDS", f"{SEED}..{SEED + 1}").split("..")))
-RELEASED = os.environ.get("CORNDOGS_TEST_OPERATIONS") == "released"
-CANCEL_RULE = os.environ.get("CORNDOGS_TEST_CANCEL", "released" if "strict_cancel" in MISSING_CAPABILITIES else "both")
+CANCEL_RULE = os.environ.get("CORNDOGS_TEST_CANCEL", "both")
 CASES = [(client, seed) for seed in SEEDS for client in ADAPTERS]
-DRIVERS = [Driver, LostLease, TimeLimit, Crash, Shutdown, Deploy] + ([] if RELEASED else [Limits, OrderingKeys])
+DRIVERS = [Driver, LostLease, TimeLimit, Crash, Shutdown, Deploy, Limits, OrderingKeys]
 PROGRAMS_PER_SEED = 100
 EXHAUSTIVE, SAMPLED = 2, 10
 
@@ -40,7 +38,7 @@ def is_strict(number):
 
 
 def programs(client, seed, **options):
-    options |= {"released": RELEASED, "catches_timeouts": client in ("go", "rust")}
+    options |= {"catches_timeouts": client in ("go", "rust")}
     return [generate(number, strict=is_strict(number), **options) for number in numbers(seed)]
 
 
@@ -98,7 +96,6 @@ def branch_programs(client, seed):
     return [branch_generator.generate(number, client != "go", is_strict(number)) for number in numbers(seed)]
 
 
-@pytest.mark.skipif("step_order" in MISSING_CAPABILITIES, reason="optional: needs step_order")
 @pytest.mark.parametrize(("client", "seed"), CASES)
 def test_branches_and_deadlines_keep_the_order_of_events(client, seed, tmp_path):
     chance, runs = random.Random(seed), []

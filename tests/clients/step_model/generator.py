@@ -56,31 +56,29 @@ def walk(tree):
             yield from walk(branch)
 
 
-def generate(seed, max_attempts=3, released=False, catches_timeouts=False, strict=False):
-    """With `released`, the program uses only the operations of cluster version 5."""
-    return Generator(Program(seed, max_attempts, catches_timeouts), released, strict).root()
+def generate(seed, max_attempts=3, catches_timeouts=False, strict=False):
+    return Generator(Program(seed, max_attempts, catches_timeouts), strict).root()
 
 
 class Generator:
     """The methods that take a scope return a list of steps."""
 
-    def __init__(self, program, released, strict):
+    def __init__(self, program, strict):
         self.program = program
         self.strict = strict
         self.cancel_handler = CANCEL_HANDLERS[strict]
-        self.released = released
         self.random = random.Random(program.seed)
         self.numbers = itertools.count(1)
 
     def root(self):
         program = self.program
-        if program.seed % 2 and not self.released:
+        if program.seed % 2:
             program.function = self.cancel_handler
             steps = self.cancelable(Scope(may_be_canceled=True))
         else:
             steps = self.block(Scope(), self.random.randint(2, 3))
         program.steps = [{"do": "show", "tag": "end", "steps": steps}]
-        program.early_messages = 0 if self.released else self.random.randrange(3)
+        program.early_messages = self.random.randrange(3)
         return program
 
     def name(self, kind):
@@ -94,12 +92,11 @@ class Generator:
 
     def block(self, scope, length=1):
         choices = [self.work, self.work, self.timer, self.together]
-        if not self.released:
-            choices += [self.saga] * (not scope.is_guarded) + [self.marker]
+        choices += [self.saga] * (not scope.is_guarded) + [self.marker]
         if scope.depth < (1 if scope.may_be_canceled else 2):
             choices += [self.children]
         if scope.depth == 0:
-            choices += [self.wait, self.race] + [self.background, self.wait, self.race] * (not self.released)
+            choices += [self.wait, self.race, self.background, self.wait, self.race]
         if not scope.may_be_canceled and not scope.is_guarded:
             choices += [self.fatal] + [self.fatal, self.plain_saga] * (scope.depth == 0)
         elif scope.may_be_canceled and scope.depth == 0 and not scope.is_guarded:
@@ -111,12 +108,12 @@ class Generator:
         name = self.name(kind)
         self.program.failures[name] = failures
         step = {"do": "effect", "name": name, "tag": name, "cooperative": self.chance(0.5)}
-        if has_policy and not self.released:
+        if has_policy:
             step["max_attempts"] = self.random.randint(1, 2) if failures == math.inf else 2
         return step
 
     def work(self, _scope, kind="work"):
-        has_policy = self.chance(0.4) and not self.released
+        has_policy = self.chance(0.4)
         # A compensation has only the attempts that the work before it has left.
         can_retry = has_policy or (kind == "work" and self.program.max_attempts > 1)
         return [self.effect(kind, int(can_retry and self.chance(0.4)), has_policy)]
@@ -125,13 +122,13 @@ class Generator:
         return {"do": "sleep", "name": self.name("sleep"), "s": self.random.choice(durations)}
 
     def timer(self, _scope):
-        return [self.sleep(1) if self.released else self.sleep(0, 1)]
+        return [self.sleep(0, 1)]
 
     def marker(self, _scope):
         return [{"do": self.random.choice(["patched", "publish"]), "name": self.name("marker"), "value": 7}]
 
     def input(self, arrives):
-        if self.chance(0.5) and not self.released:
+        if self.chance(0.5):
             return {"do": "receive", "name": self.name("message"), "topic": "chat" if arrives else "silent"}
         name = self.name("signal")
         if arrives:
@@ -145,7 +142,7 @@ class Generator:
         return [step] + [{"do": "reply", "name": step["name"], "value": 8}] * (step["do"] == "receive")
 
     def together(self, scope):
-        choices = [self.effect, lambda: self.effect("work", int(not self.released), True), lambda: self.sleep(1)]
+        choices = [self.effect, lambda: self.effect("work", 1, True), lambda: self.sleep(1)]
         if not scope.may_be_canceled:
             choices.append(lambda: self.call([self.effect()]))
         return [{"do": "together", "steps": [self.random.choice(choices)(), self.effect()]}]
@@ -179,7 +176,7 @@ class Generator:
     def alternative(self, can_win):
         if self.chance(0.3):
             return self.sleep(1 if can_win else NEVER_S)
-        if self.chance(0.5) or self.released:
+        if self.chance(0.5):
             return self.input(can_win)
         return self.child(Scope(0, may_be_canceled=True, is_guarded=True), [] if can_win else [self.sleep(NEVER_S)])
 
