@@ -56,7 +56,6 @@ select_for() {
 
     statefulset/*)                           whole tests/python/kubernetes/test_chart.py; ci kubernetes alerts ;;
     examples/*.py)                           lint python; ci docs python ;;
-    benches/attacks.rs)                      lint rustfmt clippy ;;
     *)                                       unchecked+=" $1" ;;
     esac
 }

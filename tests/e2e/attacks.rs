@@ -1,7 +1,5 @@
 //! Attacks by hostile or broken clients. An attack continues until it is dropped: when the server closes a connection or ends a
 //! call, the client starts another one.
-//!
-//! `benches/attacks.rs` measures the effect on a server.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -97,11 +95,6 @@ impl Attack {
     /// The same on the peers' port, with the metadata that peers send.
     pub fn half_greetings(server: SocketAddr, connections: usize, calls: usize) -> Self {
         Self::calls(server, connections, calls, GREET, half_message(), false)
-    }
-
-    /// Calls that send only their headers.
-    pub fn heads(server: SocketAddr, connections: usize, calls: usize) -> Self {
-        Self::calls(server, connections, calls, SUBMIT, Bytes::new(), false)
     }
 
     /// Lists whose pages are never read.
