@@ -12,7 +12,6 @@ use clap::{Args, Parser, Subcommand};
 use load::{Load, Measurement};
 use std::fs::{self, OpenOptions};
 use std::io::Write;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
@@ -42,10 +41,6 @@ enum Command {
         #[command(flatten)]
         ratios: Ratios,
     },
-    /// Serve the in-memory queue that `memory-stream` measures
-    MemoryServer { addr: SocketAddr },
-    /// Serve the unary calls that `echo` measures
-    EchoServer { addr: SocketAddr },
 }
 
 #[derive(Args)]
@@ -120,8 +115,6 @@ async fn main() -> Result<()> {
         Command::Compare(compare) => run_compare(compare).await,
         Command::Run(run) => run_one(run).await,
         Command::Report { files, ratios } => print_report(&files, &ratios.baseline),
-        Command::EchoServer { addr } => peers::echo::listen(addr).await,
-        Command::MemoryServer { addr } => peers::memory::listen(addr).await,
     }
 }
 
