@@ -1,5 +1,4 @@
-//! Generated JSON conversions for submits and worker streams, which are faster than conversion by reflection
-//! (`benches/json_conversion.py`).
+//! Generated JSON conversions for submits and worker streams, which are faster than conversion by reflection.
 //!
 //! Both functions return `None` for other methods and for any error. The caller then uses reflection, which also
 //! explains what is wrong.
