@@ -110,9 +110,6 @@ func callError(what string, err error) error {
 	if err == nil {
 		return nil
 	}
-	if Reason(err) == wire.UnknownField {
-		err = fmt.Errorf("%w: the server is too old for this request: %w", errors.ErrUnsupported, err)
-	}
 	if kind := kinds[wire.CodeOf(err)]; kind != nil {
 		return fmt.Errorf("corndogs: %s: %w: %w", what, kind, err)
 	}

@@ -182,7 +182,7 @@ func (j *Job) Gather(join Submission, parts ...Submission) {
 func (j *Job) continuesWithResult() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return len(j.next) > 0 && j.next[len(j.next)-1].KeepResult && j.journal.Store.HasRecovery()
+	return len(j.next) > 0 && j.next[len(j.next)-1].KeepResult
 }
 
 func (j *Job) add(requests []*wire.Submit, err error) {

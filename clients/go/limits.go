@@ -211,12 +211,7 @@ func (c *Client) ResumeLimit(ctx context.Context, name, key string) error {
 
 // ResumeAllLimitKeys ends the pause of the whole limit, and the pauses of all its keys.
 func (c *Client) ResumeAllLimitKeys(ctx context.Context, name string) error {
-	err := c.changeLimit(ctx, "PauseLimit", name, fields{"name": name, "allKeys": true})
-	if wire.CodeOf(err) == wire.InvalidArgument {
-		// An older server doesn't know the field, and always resumes all keys.
-		return c.ResumeLimit(ctx, name, "")
-	}
-	return err
+	return c.changeLimit(ctx, "PauseLimit", name, fields{"name": name, "allKeys": true})
 }
 
 func (c *Client) changeLimit(ctx context.Context, method, name string, request fields) error {
@@ -249,10 +244,6 @@ func (c *Client) GetLimit(ctx context.Context, name string) (LimitInfo, error) {
 func (c *Client) GetLimitUse(ctx context.Context, name, key string) (LimitUse, error) {
 	var response limitsResponse
 	err := c.query(ctx, "GetLimits", fields{"name": name, "key": key, "maxKeys": 1}, &response)
-	if Reason(err) == wire.UnknownField {
-		// An older server can only search the keys that are in use.
-		err = c.query(ctx, "GetLimits", fields{"name": name, "find": key, "maxKeys": 1000}, &response)
-	}
 	if err != nil || len(response.Limits) == 0 || name == "" {
 		return LimitUse{}, cmp.Or(err, noLimit(name))
 	}

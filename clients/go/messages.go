@@ -64,7 +64,7 @@ type Receipt struct {
 }
 
 // Send appends a message to a task's inbox. It returns [ErrNotFound] if no such task is live, and [ErrFull] if the
-// inbox is full. It requires cluster version 6.
+// inbox is full.
 func (c *Client) Send(ctx context.Context, to TaskRef, message Message) (Receipt, error) {
 	return c.send(ctx, fields{"uuid": to.UUID, "queue": to.Queue, "uniqueKey": to.UniqueKey}, message)
 }
@@ -123,9 +123,6 @@ func publish(ctx context.Context, name string, value any, newRequest func(*steps
 	if request.Value, err = encodeAny(value); err != nil {
 		return job.journal.Fail(name, err)
 	}
-	if err = job.journal.RequireRecovery(name); err != nil {
-		return err
-	}
 	step, err := own.Write(request)
 	if err == nil && step.Source == wire.FromCanceled {
 		return job.journal.RaiseCancel()
@@ -168,7 +165,7 @@ func awaitValue[T any](ctx context.Context, client *Client, of TaskRef, request 
 	}
 }
 
-// CancelByKey is like [Client.Cancel], for the live task that has this [Unique] key. It requires cluster version 6.
+// CancelByKey is like [Client.Cancel], for the live task that has this [Unique] key.
 func (c *Client) CancelByKey(ctx context.Context, queue, key string) error {
 	// The key may pass to a next task between the two calls.
 	for previous := ""; ; {

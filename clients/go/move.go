@@ -63,7 +63,7 @@ func checkNextState(task *wire.Task, state string) error {
 	return nil
 }
 
-// requestedMove returns the handler's move in a form that the server accepts, or nil if there is none.
+// requestedMove returns the handler's move, or nil if there is none.
 func (j *Job) requestedMove() (*wire.Move, error) {
 	j.mu.Lock()
 	move, err, used, hasNext := j.move, j.moveErr, maps.Clone(j.used), len(j.next) > 0 || j.nextErr != nil
@@ -75,10 +75,8 @@ func (j *Job) requestedMove() (*wire.Move, error) {
 	case err != nil:
 	case hasNext:
 		err = errors.New("it cannot be combined with Next or Gather, which need a completion")
-	case j.held == nil || j.held.HasStages():
+	default:
 		move.ClearSteps, move.ReadSignals, move.Used = true, j.journal.ReadSignals(true), used
-	case j.journal.HasValues():
-		err = errors.New("the next stage would replay this task's durable steps, because the server is too old to delete them; upgrade all nodes")
 	}
 	if err != nil {
 		return nil, errorf(ErrInvalid, "Move: %w", err)

@@ -132,12 +132,12 @@ func (r *workerRun) fail(job *Job, ended outcome) {
 	}
 }
 
-// end sends a failure or a release. It returns a copy of the task, with its new state if the OnDead hook needs that.
+// end sends a failure or a release. It returns a copy of the task, with its new state.
 func (r *workerRun) end(job *Job, operation wire.Operation) wire.Task {
 	task := *job.task
 	task.FailedAttempts = wire.Int(job.failures())
 	var err error
-	if task.CurrentState, err = job.held.End(r.over, &task, operation, r.onDead != nil); err != nil && !hasOverrun(job) {
+	if task.CurrentState, err = job.held.End(r.over, operation); err != nil && !hasOverrun(job) {
 		job.Logger().Warn("release failed; this worker no longer holds the task, or its lease will expire instead", "error", err)
 	}
 	return task

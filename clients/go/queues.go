@@ -95,7 +95,7 @@ func DeadStopsOrder(does bool) QueueSetting {
 }
 
 // DueOrder makes retries and scheduled tasks join the queue when they become due, instead of keeping the position of
-// their submit. It requires cluster version 8.
+// their submit.
 func DueOrder(enabled bool) QueueSetting {
 	return setting("dueOrder", enabled)
 }
@@ -106,13 +106,12 @@ func Retention(span time.Duration) QueueSetting {
 }
 
 // MaxBytes sets the maximum size of a queue's unfinished and dead tasks, with their steps and messages. Further submits
-// and messages fail with [ErrFull]. It requires cluster version 7.
+// and messages fail with [ErrFull].
 func MaxBytes(bytes int64) QueueSetting {
 	return setting("maxBytes", wire.Int(bytes))
 }
 
-// DeadRetention sets how long dead tasks are kept before they are purged, or [Unlimited]. It requires cluster
-// version 7.
+// DeadRetention sets how long dead tasks are kept before they are purged, or [Unlimited].
 func DeadRetention(span time.Duration) QueueSetting {
 	return retention("deadRetention", span)
 }
@@ -124,14 +123,13 @@ func PayloadRetention(span time.Duration) QueueSetting {
 }
 
 // AcceptableWait sets how long tasks may wait before a notification is sent. With a negative duration, any wait is
-// acceptable. It requires cluster version 8.
+// acceptable.
 func AcceptableWait(span time.Duration) QueueSetting {
 	return setting("acceptableWait", wire.Seconds(span))
 }
 
 // QueueTimeLimit makes the server fail attempts that run for longer, even if their [TimeLimit] is longer. The handler's
-// context then ends with a cause that matches [ErrTimeLimit] and [ErrLeaseLost]. It requires cluster version 9, and before
-// version 10, the cause is ErrLeaseLost.
+// context then ends with a cause that matches [ErrTimeLimit] and [ErrLeaseLost].
 func QueueTimeLimit(span time.Duration) QueueSetting {
 	return setting("timeLimit", wire.Seconds(span))
 }
@@ -186,7 +184,7 @@ func (c *Client) ResumeQueue(ctx context.Context, queue string) error {
 type QueueInfo struct {
 	// Waiting includes Delayed, but not dead tasks or joins that wait for their parts.
 	Waiting, Delayed, InFlight int64
-	// Statuses counts the live tasks by status. It is empty if the server is too old.
+	// Statuses counts the live tasks by status.
 	Statuses map[string]int64
 
 	Paused      bool
@@ -254,7 +252,7 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 
 // QueueSize is the approximate size of a queue's data on each node.
 type QueueSize struct {
-	// StoredBytes is the size of each kind of data, such as "tasks" or "messages". It is empty if the server is too old.
+	// StoredBytes is the size of each kind of data, such as "tasks" or "messages".
 	StoredBytes map[string]int64
 	// LiveBytes is the part that [MaxBytes] limits.
 	LiveBytes int64

@@ -110,9 +110,6 @@ func Patched(ctx context.Context, name string) (isPatched bool, err error) {
 		return false, err
 	}
 	defer own.Leave()
-	if err := job.journal.RequireRecovery(name); err != nil {
-		return false, err
-	}
 	step, err := own.Write(wire.SaveStep{Value: strconv.AppendBool(nil, !job.journal.IsReplaying()), IsMarker: true})
 	if err == nil {
 		err = decodeStep(job.journal, step, &isPatched)
@@ -203,7 +200,7 @@ func (j *Job) stepPolicy(ctx context.Context, name string, options []Option) (_ 
 	case StepKey(ctx) != "":
 		return nil, 0, j.journal.Fail(name, "a task cannot wait for a retry inside a step")
 	}
-	return &wire.StepRetry{MaxAttempts: given.request.MaxAttempts, Backoff: given.completeBackoff()}, given.timeLimit, j.journal.RequireRecovery(name)
+	return &wire.StepRetry{MaxAttempts: given.request.MaxAttempts, Backoff: given.completeBackoff()}, given.timeLimit, nil
 }
 
 // callStepWithin is like callStep, with the timeout of this step or of one around it.

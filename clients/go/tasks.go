@@ -43,9 +43,9 @@ type TaskInfo struct {
 	Function string
 	State    string
 	// Stage is the state in which the task waits for its workers, or from which it was claimed if it is running, dead or
-	// finished. With a server before 0.7.0, it is set only in a worker.
+	// finished.
 	Stage string
-	// Status is set only in lookups and lists, unless the server is too old to report it.
+	// Status is set only in lookups and lists.
 	Status string
 	// Payload holds the encoded arguments.
 	Payload   []byte
@@ -62,7 +62,7 @@ type TaskInfo struct {
 	// Attempt is the number of times the task was claimed. It may exceed MaxAttempts, which counts only failures.
 	Attempt     int
 	MaxAttempts int
-	// FailedAttempts is the number of attempts that count towards MaxAttempts; 0 if the server is too old to report it.
+	// FailedAttempts is the number of attempts that count towards MaxAttempts.
 	FailedAttempts int
 	Backoff        Backoff
 	// Worker is the worker that claimed the task last.
@@ -110,12 +110,12 @@ func foundInfo(found wire.TaskDetails) TaskInfo {
 
 // Get returns the current state of a live or archived task, or [ErrNotFound].
 func (c *Client) Get(ctx context.Context, uuid string) (TaskInfo, error) {
-	return c.get(ctx, wire.Get{UUID: uuid})
+	return c.get(ctx, wire.Get{UUID: uuid, WithKeptPayload: true})
 }
 
 // GetByKey is like [Client.Get], for the live task that has this [Unique] key, or else the one that finished last.
 func (c *Client) GetByKey(ctx context.Context, queue, key string) (TaskInfo, error) {
-	return c.get(ctx, wire.Get{Queue: queue, UniqueKey: key})
+	return c.get(ctx, wire.Get{Queue: queue, UniqueKey: key, WithKeptPayload: true})
 }
 
 func (c *Client) get(ctx context.Context, request wire.Get) (TaskInfo, error) {
@@ -125,9 +125,6 @@ func (c *Client) get(ctx context.Context, request wire.Get) (TaskInfo, error) {
 		return TaskInfo{}, err
 	case found.Task == nil:
 		return TaskInfo{}, noTask(cmp.Or(request.UUID, request.UniqueKey))
-	case found.IsPayloadKept && !request.WithKeptPayload:
-		// An older server would reject this field in the first call.
-		return c.get(ctx, wire.Get{UUID: found.Task.UUID, WithKeptPayload: true})
 	}
 	return foundInfo(found), nil
 }
@@ -161,11 +158,7 @@ func (c *Client) Cancel(ctx context.Context, uuid string) error {
 
 // ForceCancel is like [Client.Cancel], but ends the task immediately, despite [HandlesCancelStrictly].
 func (c *Client) ForceCancel(ctx context.Context, uuid string) error {
-	if err := c.cancel(ctx, uuid, fields{"uuid": uuid, "force": true}); Reason(err) != wire.UnknownField {
-		return err
-	}
-	// On an older server, every cancellation is immediate.
-	return c.Cancel(ctx, uuid)
+	return c.cancel(ctx, uuid, fields{"uuid": uuid, "force": true})
 }
 
 func (c *Client) cancel(ctx context.Context, uuid string, request any) error {
@@ -327,7 +320,7 @@ func (c *Client) CancelAll(ctx context.Context, filter Filter) (int, error) {
 	return c.changeAll(ctx, "CancelTasks", filter, filter.message(), fields{})
 }
 
-// changeAll needs no capability check: in JSON, an older node rejects the conditions that it doesn't know.
+// changeAll needs no capability check: in JSON, a node rejects the conditions that it doesn't know.
 func (c *Client) changeAll(ctx context.Context, method string, given Filter, wanted wire.Filter, request fields) (count int, err error) {
 	if given.Statuses != nil && len(given.Statuses) == 0 {
 		return 0, nil

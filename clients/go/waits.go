@@ -33,10 +33,6 @@ func Receive[T any](ctx context.Context, name, topic string, timeout time.Durati
 
 // Sleep returns [ErrSuspended] until the duration, rounded up to whole seconds, has elapsed since the first call.
 func Sleep(ctx context.Context, name string, span time.Duration) error {
-	if journal := JobFrom(ctx).journal; span <= 0 && journal != nil && !journal.Store.HasRecovery() {
-		_, err := awaitAll(ctx, name)
-		return err
-	}
 	return Await(ctx, OnTimer(name, span))
 }
 
@@ -71,9 +67,6 @@ func CallAll[R any](ctx context.Context, name string, children ...Submission) ([
 func Start[R any](ctx context.Context, name string, child Submission, into *R) (Awaited, error) {
 	started, own := OnChild(name, child, into), &steps.Operation{Name: name + "/start"}
 	return started, withWaits(ctx, own, []Awaited{started}, false, func(journal *steps.Journal, waits []wire.Wait) error {
-		if err := journal.RequireRecovery(name); err != nil {
-			return err
-		}
 		if isCanceled, err := own.Start(waits[0]); err != nil || !isCanceled {
 			return err
 		}
@@ -248,22 +241,18 @@ func withWaits(ctx context.Context, own *steps.Operation, all []Awaited, reserve
 }
 
 func (a Awaited) request(ctx context.Context, job *Job) (wire.Wait, error) {
-	wait, hasRecovery := a.wait, job.journal.Store.HasRecovery()
+	wait := a.wait
 	switch {
 	case a.source == wire.FromMessage && wait.Topic == "":
 		return wait, job.journal.Fail(wait.Name, "the topic must not be empty")
 	case wait.CancelChild != "":
-		return wait, cmp.Or(job.journal.RequireRecovery(wait.Name), job.journal.Ask(wait.CancelChild, false))
-	case wait.Topic != "":
-		return wait, job.journal.RequireRecovery(wait.Name)
-	case wait.Timeout < 0 && !hasRecovery:
-		wait.Timeout = 1
+		return wait, job.journal.Ask(wait.CancelChild, false)
 	case a.source == wire.FromChild:
 		requests, err := job.client.requests(ctx, a.child)
 		if err != nil {
 			return wait, job.journal.Fail(wait.Name, err)
 		}
-		wait.Child, requests[0].KeepResult, wait.HasOwnPriority = requests[0], true, hasRecovery && a.child.settings.hasPriority
+		wait.Child, requests[0].KeepResult, wait.HasOwnPriority = requests[0], true, a.child.settings.hasPriority
 	}
 	return wait, nil
 }

@@ -182,12 +182,12 @@ func TestAWorkerThatStopsWaitsForTasksOfASlowServer(t *testing.T) {
 			}
 			for _, act := range request.Acts {
 				var said struct {
-					ID               string
-					Complete, Update json.RawMessage
+					ID                string
+					Complete, Release json.RawMessage
 				}
 				json.Unmarshal(act, &said)
 				say(`{"answers": [{"id": "` + said.ID + `"}]}`)
-				if said.Complete != nil || said.Update != nil {
+				if said.Complete != nil || said.Release != nil {
 					acts <- string(act)
 				}
 			}
@@ -200,27 +200,11 @@ func TestAWorkerThatStopsWaitsForTasksOfASlowServer(t *testing.T) {
 	stop := start(t, newWorker(client, nothing, corndogs.Grace(time.Hour)))
 	contains(t, receive(t, acts), `"complete"`)
 	is(t, stop(), nil)
-	contains(t, receive(t, acts), `"update"`, `"newState":"submitted"`)
+	contains(t, receive(t, acts), `"release"`, `"uuid":"u"`)
 }
 
 func TestAnHTTPSAddressNeverSendsPlainText(t *testing.T) {
 	ctx := begin(t)
 	address := serve(t, func(http.ResponseWriter, *http.Request) { t.Error("got a request without TLS") })
 	is(t, errorOf(note.Submit(ctx, open(t, corndogs.Config{RetryFor: time.Second}, "https://"+address), number{})), corndogs.ErrUnavailable)
-}
-
-func TestAWorkerOmitsTheWeightsThatAReleasedServerRejects(t *testing.T) {
-	ctx, pass := begin(t), passTo(t, corndogstest.Start(t))
-	client := open(t, corndogs.Config{}, serve(t, func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasSuffix(r.URL.Path, "/Work") {
-			w.WriteHeader(http.StatusLengthRequired)
-		} else if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), "queueWeights") {
-			http.Error(w, `{"code": "invalid_argument", "message": "unrecognized field name 'queueWeights'"}`, http.StatusBadRequest)
-		} else {
-			r.Body = io.NopCloser(strings.NewReader(string(body)))
-			pass.ServeHTTP(w, r)
-		}
-	}))
-	workOnNotes(t, client, nothing, corndogs.QueueWeights(map[string]int{corndogs.DefaultQueue: 2}))
-	is(t, client.Wait(ctx, must(note.Submit(ctx, client, number{}))(t).UUID), nil)
 }

@@ -74,8 +74,7 @@ func (h *HeldTask) report(state wire.HandlerState) *wire.HandlerReport {
 func (l *Link) reportsStop() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	capabilities := l.capabilities.Load()
-	return l.hasNoStream && capabilities != nil && capabilities.Has(wire.CanAbandoned)
+	return l.hasNoStream
 }
 
 // announceStop keeps the running tasks from becoming suspects if the process is killed during its grace period.
@@ -171,7 +170,7 @@ func (h *HeldTask) runningAttempt() (attempt wire.Int) {
 	defer h.link.mu.Unlock()
 	for _, other := range h.link.attempts[h.Task.UUID] {
 		// A result after the time limit is discarded, so it is not worth waiting for.
-		isHung := other.isAbandoned && other.isOverdue.Load() && h.link.capabilities.Load().Has(wire.CanAbandoned)
+		isHung := other.isAbandoned && other.isOverdue.Load()
 		if other.beganAt.Load() != nil && !other.isSuspending.Load() && !isHung && !other.hasOutlivedHold {
 			attempt = other.Task.Attempt
 		}

@@ -1,7 +1,6 @@
 package link
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -77,7 +76,6 @@ type HeldTask struct {
 // take holds and schedules the tasks. Those beyond the unused credit are prefetched. The caller must hold the lock.
 func (l *Link) take(ctx context.Context, tasks []*wire.Task, unusedCredit int, arrivedAt time.Time, isLate bool) {
 	isLate = l.hasStalled() || isLate
-	capabilities := l.capabilities.Load()
 	for at, task := range tasks {
 		if task == nil || l.held[task.Lease()] != nil {
 			continue
@@ -88,8 +86,6 @@ func (l *Link) take(ctx context.Context, tasks []*wire.Task, unusedCredit int, a
 				earlier.lose()
 			}
 		}
-		// Servers before 0.7.0 report no stage, but the claim has swapped the two states.
-		task.Stage = cmp.Or(task.Stage, task.AutoTargetState)
 		h := &HeldTask{Task: task, link: l, arrivedAt: arrivedAt, isPrefetched: l.AutoPrefetch && at >= unusedCredit}
 		h.Context, h.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 		h.ended, h.revoked = make(chan struct{}), make(chan struct{})
@@ -97,9 +93,9 @@ func (l *Link) take(ctx context.Context, tasks []*wire.Task, unusedCredit int, a
 		h.heartbeat(isLate)
 
 		batching := l.Batching(task)
-		if capabilities.Failures(task) > 0 {
+		if task.FailedAttempts > 0 {
 			batching = slots.Batching{}
-		} else if capabilities.Has(wire.OrderedQueues) {
+		} else if l.hasOrderedQueue {
 			batching.Linger = min(batching.Linger, maxOrderedLinger)
 		}
 		l.slots.Add(h, batching)

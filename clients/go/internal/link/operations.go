@@ -92,11 +92,6 @@ func (h *HeldTask) Complete(complete wire.Complete) Response {
 	}
 }
 
-// HasStages reports whether the server accepts all fields of a move.
-func (h *HeldTask) HasStages() bool {
-	return h.link.capabilities.Load().Has(wire.CanStages)
-}
-
 // keyOf returns the idempotency key of a move. The attempt alone keeps other operations from being applied twice.
 func keyOf(operation wire.Operation) string {
 	if move, ok := operation.(*wire.Move); ok {
@@ -105,19 +100,9 @@ func keyOf(operation wire.Operation) string {
 	return ""
 }
 
-// End sends a failure or a release of the task in its current form. With needsState, it returns the resulting state.
-func (h *HeldTask) End(ctx context.Context, task *wire.Task, operation wire.Operation, needsState bool) (string, error) {
-	var result wire.OperationResult
-	capabilities := h.link.capabilities.Load()
-	err := capabilities.Deliver(task, operation, func(form wire.Operation) (err error) {
-		if needsState && !capabilities.Has(wire.CanReasons) {
-			h.callWithProgress(ctx, h.lastProgress(form))
-			result, err = h.link.call(ctx, form)
-		} else {
-			result, err = h.sendAfterProgress(ctx, form)(ctx)
-		}
-		return err
-	}, h.link.nodes.WarnOnce)
+// End sends a failure or a release, and returns the task's new state.
+func (h *HeldTask) End(ctx context.Context, operation wire.Operation) (string, error) {
+	result, err := h.sendAfterProgress(ctx, operation)(ctx)
 	return result.State, err
 }
 

@@ -35,7 +35,7 @@ func (o *Overrun) Error() string {
 	return fmt.Sprint("the attempt exceeded its queue's time limit of ", o.limit)
 }
 
-// Is also matches ErrLost, which was the cause until 0.6.0.
+// Is also matches ErrLost, because the server has ended the lease.
 func (o *Overrun) Is(target error) bool {
 	return target == ErrTimeLimit || target == ErrLost
 }
@@ -72,7 +72,7 @@ func (h *HeldTask) exceed(limit wire.Int) {
 
 // lookUpOverrun finds out why a step or a completion has lost its lease. Only a heartbeat's response has the reason.
 func (h *HeldTask) lookUpOverrun(ctx context.Context) {
-	if isClosed(h.revoked) || !h.link.capabilities.Load().Has(wire.CanOverruns) {
+	if isClosed(h.revoked) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookUpFor)

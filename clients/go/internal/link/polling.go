@@ -3,6 +3,7 @@ package link
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/catalystcommunity/corndogs/clients/go/internal/nodes"
@@ -11,7 +12,7 @@ import (
 
 const (
 	maxClaimed = 1000
-	// The server may have been replaced by one that supports streams by then.
+	// The proxy may have been replaced by one that supports streams by then.
 	streamAgainAfter = 5 * time.Minute
 	// How long to wait for the response to a canceled claim.
 	askAgainFor = 300 * time.Millisecond
@@ -60,7 +61,7 @@ func (l *Link) poll(ctx context.Context) error {
 }
 
 func (l *Link) claimByCall(ctx context.Context, most int) error {
-	request := wire.Claims{Next: l.claim, MaxTasks: most}
+	request := wire.Claims{Next: l.Claim, MaxTasks: most}
 	request.Next.WaitMs = wire.Int(nodes.LongestWait.Milliseconds())
 	var answer wire.WorkResponse
 	call := nodes.Call{
@@ -80,9 +81,9 @@ func (l *Link) claimByCall(ctx context.Context, most int) error {
 		err = l.nodes.Do(again, call)
 	}
 	if arrivedAt := time.Now(); err == nil && len(answer.Tasks) > 0 {
-		l.learn(ctx, answer.Capabilities)
 		l.mu.Lock()
 		defer l.mu.Unlock()
+		l.hasOrderedQueue = slices.Contains(answer.Capabilities, wire.OrderedQueues)
 		l.take(ctx, answer.Tasks, len(answer.Tasks), arrivedAt, tries > 1 || time.Since(began) > lateAfter)
 	}
 	return err

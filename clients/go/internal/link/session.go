@@ -63,9 +63,7 @@ type Link struct {
 	drained    context.Context
 	setDrained context.CancelFunc
 	// Whether a stream is open and has sent its hello.
-	isConnected atomic.Bool
-	// Set before the first task is taken.
-	capabilities     atomic.Pointer[wire.Capabilities]
+	isConnected      atomic.Bool
 	missedSlotAt     atomic.Pointer[time.Time]
 	stacks           atomic.Pointer[string]
 	rejections, full nodes.LogThrottle
@@ -74,8 +72,6 @@ type Link struct {
 
 	// Used only by the goroutine that calls Run.
 	wasServed bool
-	claim     wire.Claim
-	probe     wire.Probe
 
 	mu   sync.Mutex
 	held map[wire.Lease]*HeldTask
@@ -90,6 +86,7 @@ type Link struct {
 	// Closed and replaced when the last task is freed.
 	emptied              chan struct{}
 	hasNoStream          bool
+	hasOrderedQueue      bool
 	lastID               wire.Int
 	pending              map[wire.Int]*pendingOperation
 	unsent               []wire.Int
@@ -99,7 +96,7 @@ type Link struct {
 // New doesn't connect yet.
 func New(to *nodes.Nodes, options Options) *Link {
 	l := &Link{
-		Options: options, nodes: to, claim: options.Claim, session: rand.Text(),
+		Options: options, nodes: to, session: rand.Text(),
 		wake: make(chan struct{}, 1), emptied: make(chan struct{}), checkedAt: time.Now(), abandoned: map[wire.Lease]bool{},
 		held: map[wire.Lease]*HeldTask{}, pending: map[wire.Int]*pendingOperation{},
 		attempts: map[string][]*HeldTask{}, exiting: make(chan struct{}),
@@ -172,10 +169,6 @@ func (l *Link) claimHeader(abandoned wire.Abandoned) http.Header {
 
 // handleRejection handles the server's rejection of this worker. It returns the error if the worker should stop.
 func (l *Link) handleRejection(err error) error {
-	if wire.ReasonOf(err) == wire.UnknownField && len(l.claim.QueueWeights) > 0 {
-		l.claim.QueueWeights = nil
-		return nil
-	}
 	code := wire.CodeOf(err)
 	if !l.wasServed && (code == wire.InvalidArgument || code == wire.PermissionDenied) {
 		return err
@@ -240,21 +233,4 @@ func (l *Link) hasStalled() bool {
 	}
 	l.checkedAt = now
 	return now.Sub(l.stalledAt) < lateAfter
-}
-
-// learn records the capabilities of a new stream or claim.
-func (l *Link) learn(ctx context.Context, announced wire.Capabilities) {
-	if len(announced) == 0 {
-		announced = l.probe.Capabilities(func(method string, request any) error {
-			ctx, cancel := context.WithTimeout(ctx, lateAfter)
-			defer cancel()
-			return l.nodes.Do(ctx, nodes.Call{Method: method, Request: request, Answer: &struct{}{}})
-		})
-	}
-	l.capabilities.Store(&announced)
-	if announced.Has(wire.CanQueueWeights) {
-		l.claim.QueueWeights = l.Claim.QueueWeights
-	} else if len(l.Claim.QueueWeights) > 0 {
-		l.nodes.WarnOnce("queue weights are ignored until all nodes of the cluster are upgraded")
-	}
 }

@@ -19,21 +19,6 @@ type StepStore struct {
 	Used func() map[string]wire.Int
 }
 
-// HasRecovery implements steps.Store.
-func (s StepStore) HasRecovery() bool {
-	return s.Held.link.capabilities.Load().Has(wire.CanStepRecovery)
-}
-
-// HasOrder implements steps.Store.
-func (s StepStore) HasOrder() bool {
-	return s.Held.link.capabilities.Load().Has(wire.CanStepOrder)
-}
-
-// HasStrictCancel implements steps.Store.
-func (s StepStore) HasStrictCancel() bool {
-	return s.Held.link.capabilities.Load().Has(wire.CanStrictCancel)
-}
-
 // Linger implements steps.Store.
 func (StepStore) Linger() time.Duration { return time.Second }
 
@@ -110,9 +95,7 @@ func (s StepStore) storedStep(result wire.OperationResult, err error) (wire.Step
 
 // Suspend implements steps.Store. It waits while the queue of a child is full.
 func (s StepStore) Suspend(request wire.Suspend) ([]wire.Step, error) {
-	if request.Lease, request.Used = s.Held.Task.Lease(), s.Used(); s.HasRecovery() {
-		request.Progress = s.Held.progress.Load()
-	}
+	request.Lease, request.Used, request.Progress = s.Held.Task.Lease(), s.Used(), s.Held.progress.Load()
 	s.Held.isSuspending.Store(!request.KeepsLease)
 	result, err := s.apply(&request)
 	s.Held.isSuspending.Store(result.Suspended)
@@ -130,8 +113,6 @@ func (s StepStore) apply(operation wire.Operation) (wire.OperationResult, error)
 		// The lease is lost, or the stopping worker is about to release the task. An earlier error would fail it.
 		<-s.Held.Context.Done()
 		err = ErrLost
-	case wire.CodeOf(err) == wire.Unimplemented && wire.IsPermanent(err):
-		err = wire.Errorf(wire.Unimplemented, "the server is too old to support durable steps")
 	case IsLeaseLost(err) && !wire.IsPermanent(err):
 		err = s.lost()
 	}

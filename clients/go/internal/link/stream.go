@@ -27,9 +27,8 @@ type streamState struct {
 	followsAnother bool
 
 	heardAt, doubtUntil time.Time
-	// The counts that the server knows, and whether it accepts updates.
-	abandoned      wire.Abandoned
-	takesAbandoned bool
+	// The counts that the server knows.
+	abandoned wire.Abandoned
 }
 
 // mayBeStale records a message's arrival, and reports whether the leases of its tasks must be confirmed. After a silence
@@ -105,12 +104,8 @@ func (l *Link) serve(ctx context.Context, stream *nodes.Stream, streamState *str
 	for err == nil {
 		var response wire.WorkResponse
 		if err = stream.Receive(&response); err == nil {
-			arrivedAt := time.Now()
-			if !hasSpoken || len(response.Capabilities) > 0 || len(*l.capabilities.Load()) == 0 && l.probe.IsUndecided() && len(response.Tasks) > 0 {
-				l.learn(ctx, response.Capabilities)
-			}
 			hasSpoken, l.wasServed = true, true
-			err = l.read(ctx, streamState, &response, arrivedAt)
+			err = l.read(ctx, streamState, &response, time.Now())
 		}
 	}
 	stream.Close()
@@ -125,7 +120,7 @@ func (l *Link) hello(streamState *streamState) *wire.WorkRequest {
 	l.unsent = slices.Sorted(maps.Keys(l.pending))
 	request := l.nextRequest(streamState)
 	held := slices.AppendSeq(slices.Collect(maps.Keys(l.held)), maps.Keys(l.abandoned))
-	request.Hello = &wire.Hello{Claim: l.claim, Held: held, Session: l.session}
+	request.Hello = &wire.Hello{Claim: l.Claim, Held: held, Session: l.session}
 	return request
 }
 
@@ -162,7 +157,7 @@ func (l *Link) nextRequest(streamState *streamState) *wire.WorkRequest {
 	if len(l.unsent) > 0 {
 		l.notify()
 	}
-	if abandoned := l.countAbandoned(); streamState.takesAbandoned && abandoned != streamState.abandoned {
+	if abandoned := l.countAbandoned(); abandoned != streamState.abandoned {
 		streamState.abandoned, request.Abandoned = abandoned, &abandoned
 	}
 	if l.draining.Err() != nil {
@@ -178,8 +173,7 @@ func (l *Link) read(ctx context.Context, streamState *streamState, response *wir
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(response.Capabilities) > 0 {
-		streamState.takesAbandoned = response.Capabilities.Has(wire.CanAbandoned)
-		l.notify()
+		l.hasOrderedQueue = slices.Contains(response.Capabilities, wire.OrderedQueues)
 	}
 	// First, because a rejected heartbeat would cancel the handler without this reason.
 	for _, lost := range response.Lost {

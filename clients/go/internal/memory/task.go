@@ -51,15 +51,6 @@ func (t *Task) Parent() *wire.Submit {
 	return t.parent.task.Request
 }
 
-// HasRecovery implements steps.Store.
-func (*Task) HasRecovery() bool { return true }
-
-// HasOrder implements steps.Store.
-func (*Task) HasOrder() bool { return true }
-
-// HasStrictCancel implements steps.Store.
-func (*Task) HasStrictCancel() bool { return true }
-
 // Linger implements steps.Store.
 func (*Task) Linger() time.Duration { return 20 * time.Millisecond }
 

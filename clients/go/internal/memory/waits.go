@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -68,10 +67,10 @@ func (t *Task) unmet(waits []wire.Wait) []wire.Wait {
 
 // race saves the earliest alternative, and starts the deadlines of the others.
 func (t *Task) race(request wire.Suspend) []wire.Step {
-	if leader := steps.Earliest(t.steps, request.Waits); leader.Source != wire.FromMessage {
+	if leader := earliestValue(t.steps, request.Waits); leader.Source != wire.FromMessage {
 		t.receive(t.unmet(request.Waits), leader.Number)
 	}
-	winner := steps.Earliest(t.steps, request.Waits)
+	winner := earliestValue(t.steps, request.Waits)
 	value, _ := json.Marshal(winner.Name)
 	t.write(wire.Step{Name: request.Race, Source: wire.FromWorker, Value: value, Order: wire.Optional})
 	for _, wait := range t.unmet(request.Waits) {
@@ -168,4 +167,16 @@ func (t *Task) cancelChild(wait wire.Wait) {
 		t.write(wire.Step{Name: wait.CancelChild, Source: wire.FromChild, ChildOutcome: canceled})
 	}
 	t.write(wire.Step{Name: wait.Name, Source: wire.FromChild, ChildOutcome: cmp.Or(t.steps[wait.CancelChild].ChildOutcome, canceled)})
+}
+
+// earliestValue prefers a message, which a race receives only if it was sent before the other values.
+func earliestValue(values map[string]wire.Step, waits []wire.Wait) (earliest wire.Step) {
+	for _, wait := range waits {
+		if step, ok := values[wait.Name]; step.Source == wire.FromMessage {
+			return step
+		} else if ok && (earliest.Source == "" || step.Number < earliest.Number) {
+			earliest = step
+		}
+	}
+	return earliest
 }

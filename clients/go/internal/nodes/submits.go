@@ -22,7 +22,7 @@ const (
 	maxSharedBytes = 256 << 10
 	// A larger submit is sent alone.
 	maxSharedSubmitBytes = 64 << 10
-	// How long submits are sent alone after a node has rejected SubmitEach as unknown.
+	// How long submits are sent alone after a gateway has rejected SubmitEach as unknown.
 	shareAgainAfter = 5 * time.Minute
 )
 

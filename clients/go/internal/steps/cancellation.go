@@ -29,20 +29,13 @@ type cancellation struct {
 	root string
 	// Whether another goroutine has received the cancellation, or was in an operation when the handler ended.
 	hasOthers bool
-	// Without strict_cancel, the server postpones a cancellation after any error that is not marked as protected.
-	protectsErrors bool
 
 	isReleased, hasHandlerEnded bool
 }
 
 // SetCancelRule must precede the handler.
 func (j *Journal) SetCancelRule(rule CancelRule) {
-	if rule == Strict && !j.Store.HasOrder() {
-		if rule = Lenient; j.Store.HasRecovery() {
-			j.warn("HandlesCancelStrictly returns ErrCanceled only once until the cluster version is 7")
-		}
-	}
-	j.rule, j.protectsErrors = rule, rule == Strict && !j.Store.HasStrictCancel()
+	j.rule = rule
 }
 
 // IsStrict reports whether the strict rule applies.
@@ -55,15 +48,10 @@ func (j *Journal) OnCancel(isUncancelable bool) string {
 	switch {
 	case j.rule == Unhandled:
 		return ""
-	case !j.Store.HasRecovery():
-		j.Store.WarnOnce("HandlesCancel requires cluster version 6; a canceled task ends without running its handler")
-		return ""
 	case isUncancelable:
 		return wire.Defer
 	case j.rule == Lenient:
 		return j.lenientOnCancel()
-	case j.protectsErrors:
-		return wire.Always
 	}
 	return wire.Strict
 }

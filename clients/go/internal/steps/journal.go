@@ -44,12 +44,6 @@ type Replay struct{ error }
 
 // Store holds the values of one task. It adds the lease to each request.
 type Store interface {
-	// HasRecovery reports whether the server has the capability step_recovery.
-	HasRecovery() bool
-	// HasOrder reports whether it has step_order.
-	HasOrder() bool
-	// HasStrictCancel reports whether it has strict_cancel.
-	HasStrictCancel() bool
 	// Linger returns how long a cancellation waits for branches that are between operations.
 	Linger() time.Duration
 	IsCanceling() bool
@@ -107,7 +101,7 @@ func New(store Store, task *wire.Task) *Journal {
 // prepare allocates what only handlers with steps need.
 func (j *Journal) prepare() {
 	if j.usedNames == nil {
-		j.ledger, j.usedNames, j.running = newLedger(j.Store.HasOrder()), map[string]bool{}, map[string]bool{}
+		j.ledger, j.usedNames, j.running = newLedger(), map[string]bool{}, map[string]bool{}
 		j.leftAt, j.told, j.polledAt = map[string]time.Time{}, map[string]bool{}, time.Now()
 	}
 }
@@ -158,14 +152,6 @@ func (j *Journal) Fail(name string, why any) error {
 // Unusable makes the task dead because of a stored value.
 func (j *Journal) Unusable(name string, why any) error {
 	return j.Fail(name, fmt.Sprintf("%.300s; to discard the value, requeue the task with --from-step %s", why, name))
-}
-
-// RequireRecovery makes the task dead if the server is too old for an operation.
-func (j *Journal) RequireRecovery(name string) error {
-	if j.Store.HasRecovery() {
-		return nil
-	}
-	return j.Fail(name, "this operation requires cluster version 6")
 }
 
 // CheckSource keeps a submitter from forging a value, since an early signal can take any name.
@@ -254,17 +240,10 @@ func (j *Journal) MarkRead(signal string) {
 func (j *Journal) ReadSignals(hasNextTask bool) *wire.ReadSignals {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if !hasNextTask && j.task.StepCount == 0 && len(j.steps) == 0 || !j.Store.HasRecovery() {
+	if !hasNextTask && j.task.StepCount == 0 && len(j.steps) == 0 {
 		return nil
 	}
 	return &wire.ReadSignals{Names: slices.Sorted(maps.Keys(j.readSignals))}
-}
-
-// HasValues reports whether this attempt or an earlier one has saved a value.
-func (j *Journal) HasValues() bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.task.StepCount > 0 || len(j.steps) > 0
 }
 
 // Raise records an error that the handler receives in place of a saved value, as it will in every replay.
@@ -276,8 +255,8 @@ func (j *Journal) Raise(step wire.Step, err error) error {
 		j.usedNames[step.Name], j.unrecognized[step.Name] = false, true
 		j.ReplaysLastAttempt.Store(true)
 	}
-	if !step.IsHandled && j.Store.HasRecovery() {
-		j.unreported[step.Name] = wire.Caught{Name: step.Name, IsProtected: j.protectsErrors}
+	if !step.IsHandled {
+		j.unreported[step.Name] = wire.Caught{Name: step.Name}
 	}
 	return err
 }
@@ -287,7 +266,7 @@ func (j *Journal) FailedStep(message string) string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, each := range slices.Backward(j.raised) {
-		if j.Store.HasRecovery() && strings.Contains(message, wire.Truncate(each.text, matchedBytes)) {
+		if strings.Contains(message, wire.Truncate(each.text, matchedBytes)) {
 			return each.name
 		}
 	}

@@ -7,14 +7,13 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
-type orderedStore struct{ Store }
+type quietStore struct{ Store }
 
-func (orderedStore) HasOrder() bool  { return true }
-func (orderedStore) WarnOnce(string) {}
+func (quietStore) WarnOnce(string) {}
 
 // replaying saves false under these names, and enters the last one.
 func replaying(names ...string) (*Journal, *Operation) {
-	j := New(orderedStore{}, &wire.Task{})
+	j := New(quietStore{}, &wire.Task{})
 	j.prepare()
 	for at, name := range names {
 		j.record(wire.Step{Name: name, Number: wire.Int(at), Source: wire.FromWorker, Order: wire.Concurrent, Value: []byte("false")})
@@ -40,31 +39,9 @@ func TestAReplayedTurnRestartsTheTimeLimit(t *testing.T) {
 }
 
 func TestAReportedErrorHidesNoValueFromPolls(t *testing.T) {
-	j := New(orderedStore{}, &wire.Task{})
+	j := New(quietStore{}, &wire.Task{})
 	j.prepare()
 	if j.reported([]wire.Caught{{Name: "step", Failure: &wire.StepFailure{}}}); j.horizon != -1 {
 		t.Fatalf("got the horizon %d", j.horizon)
-	}
-}
-
-// olderStore has step_order at most.
-type olderStore struct {
-	orderedStore
-	hasOrder bool
-}
-
-func (s olderStore) HasOrder() bool      { return s.hasOrder }
-func (olderStore) HasRecovery() bool     { return true }
-func (olderStore) HasStrictCancel() bool { return false }
-
-func TestStrictRuleFallsBackOnOlderServers(t *testing.T) {
-	for want, hasOrder := range map[string]bool{wire.Always: true, wire.Raise: false} {
-		j := New(olderStore{hasOrder: hasOrder}, &wire.Task{})
-		j.SetCancelRule(Strict)
-		j.prepare()
-		j.Raise(wire.Step{Name: "failed"}, j.RaiseCancel())
-		if got := j.OnCancel(false); got != want || j.caught()[0].IsProtected != hasOrder {
-			t.Errorf("got %s and %+v, want %s", got, j.caught(), want)
-		}
 	}
 }

@@ -21,7 +21,7 @@ type ledger struct {
 	// Whether the handler has continued after the failure of a step without a policy.
 	hasCaught bool
 
-	hasOrder, hasBranches bool
+	hasBranches bool
 	// All values up to the horizon are known.
 	horizon, lastNumber wire.Int
 	numbers             map[wire.Int]bool
@@ -32,11 +32,11 @@ type ledger struct {
 
 type raisedError struct{ name, text string }
 
-func newLedger(hasOrder bool) ledger {
+func newLedger() ledger {
 	return ledger{
 		steps: map[string]wire.Step{}, unreported: map[string]wire.Caught{}, unrecognized: map[string]bool{},
 		openWaits: map[string]bool{}, asked: map[string]bool{branchesMarker: true, unprotectedMarker: true}, readSignals: map[string]bool{},
-		hasOrder: hasOrder, horizon: -1, lastNumber: -1, numbers: map[wire.Int]bool{}, skipped: map[string]bool{},
+		horizon: -1, lastNumber: -1, numbers: map[wire.Int]bool{}, skipped: map[string]bool{},
 	}
 }
 
@@ -44,18 +44,14 @@ func (l *ledger) recordAll(all wire.Steps) {
 	for _, wait := range all.Waits {
 		l.openWaits[wait.Name] = true
 	}
-	for at, step := range all.Steps {
-		if !l.hasOrder {
-			// Released servers don't number the values.
-			step.Number = max(step.Number, wire.Int(at))
-		}
+	for _, step := range all.Steps {
 		l.record(step)
 	}
 	l.horizon = l.lastNumber
 }
 
 func (l *ledger) record(step wire.Step) {
-	if l.hasOrder && isOrdered(step) && step.Order != wire.Optional && !l.asked[step.Name] && !l.steps[step.Name].IsFinal() {
+	if isOrdered(step) && step.Order != wire.Optional && !l.asked[step.Name] && !l.steps[step.Name].IsFinal() {
 		at, _ := slices.BinarySearchFunc(l.expected, step, func(a, b wire.Step) int { return cmp.Compare(a.Number, b.Number) })
 		l.expected, l.hasBranches = slices.Insert(l.expected, at, step), l.hasBranches || step.Order == wire.Concurrent
 	}

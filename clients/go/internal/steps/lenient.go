@@ -31,7 +31,7 @@ type guesses struct {
 }
 
 func (j *Journal) lenientOnCancel() string {
-	if j.Store.HasOrder() && !j.HasRaisedCancel.Load() {
+	if !j.HasRaisedCancel.Load() {
 		return wire.Always
 	}
 	return wire.Raise
@@ -99,7 +99,7 @@ func (j *Journal) protect(enters bool) {
 	j.isProtected = j.HasRaisedCancel.Load()
 	j.isRootProtected = j.isRootProtected || j.isProtected && goroutineID() == j.root
 	for name, caught := range j.unreported {
-		caught.IsProtected = caught.IsProtected || enters && j.hasOrder && len(j.operations) > 0
+		caught.IsProtected = caught.IsProtected || enters && len(j.operations) > 0
 		j.unreported[name] = caught
 	}
 }

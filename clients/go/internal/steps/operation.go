@@ -37,7 +37,7 @@ func (j *Journal) Enter(o *Operation) {
 		return
 	}
 	j.operations = append(j.operations, o)
-	if j.hasBranches = j.hasBranches || j.hasOrder && len(j.operations) > 1; !j.hasBranches {
+	if j.hasBranches = j.hasBranches || len(j.operations) > 1; !j.hasBranches {
 		return
 	}
 	delete(j.leftAt, goroutineID())
@@ -110,8 +110,6 @@ func (j *Journal) interruption() error {
 
 func (j *Journal) stepOrder(isOptional bool) string {
 	switch {
-	case !j.hasOrder:
-		return ""
 	case isOptional:
 		return wire.Optional
 	case j.hasBranches:

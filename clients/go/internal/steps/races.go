@@ -33,11 +33,8 @@ func (o *Operation) winner(waits []wire.Wait) (name string, err error) {
 	if !j.steps[o.Name].IsFinal() {
 		if err := o.wait(waits, false); err != nil {
 			return "", err
-		} else if j.hasOrder {
-			o.decide(waits)
-		} else {
-			o.decideForOldServer(waits)
 		}
+		o.decide(waits)
 	}
 	step := j.steps[o.Name]
 	if !step.IsFinal() {
@@ -64,30 +61,6 @@ func (o *Operation) decide(waits []wire.Wait) {
 		request.Waits = append(request.Waits, wait)
 	}
 	o.journal.sendWaits(o.Name, request)
-}
-
-// decideForOldServer applies the server's rule where that lacks the capability step_order.
-func (o *Operation) decideForOldServer(waits []wire.Wait) {
-	j := o.journal
-	topics := slices.DeleteFunc(slices.Clone(waits), func(wait wire.Wait) bool { return wait.Topic == "" || j.hasEnded(wait) })
-	if leader := Earliest(j.steps, waits); len(topics) > 0 && leader.Source != wire.FromMessage {
-		j.sendWaits(o.Name, wire.Suspend{Waits: append([]wire.Wait{{Name: leader.Name}}, topics...), KeepsLease: true})
-	}
-	value, _ := json.Marshal(Earliest(j.steps, waits).Name)
-	// A failed write halts the journal.
-	_, _ = j.write(wire.SaveStep{Name: o.Name, Value: value, IsMarker: true}, "")
-}
-
-// Earliest prefers a message, which a race receives only if it was sent before the other values.
-func Earliest(values map[string]wire.Step, waits []wire.Wait) (earliest wire.Step) {
-	for _, wait := range waits {
-		if step, ok := values[wait.Name]; step.Source == wire.FromMessage {
-			return step
-		} else if ok && (earliest.Source == "" || step.Number < earliest.Number) {
-			earliest = step
-		}
-	}
-	return earliest
 }
 
 // CheckWinner detects a value that would win every later race of a loop immediately.

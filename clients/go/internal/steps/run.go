@@ -133,11 +133,7 @@ func (o *Operation) try(work Work) (err error) {
 	if request.Failure != nil && !o.IsNested {
 		j.raised = append(j.raised, raisedError{name, request.Failure.Message})
 		j.ReplaysLastAttempt.Store(j.steps[name].Source == wire.FromFailure)
-		if j.Store.HasRecovery() {
-			j.unreported[name] = wire.Caught{
-				Name: name, Failure: request.Failure, FallbackMaxAttempts: work.FallbackMaxAttempts, Value: request.Value, IsProtected: j.protectsErrors,
-			}
-		}
+		j.unreported[name] = wire.Caught{Name: name, Failure: request.Failure, FallbackMaxAttempts: work.FallbackMaxAttempts, Value: request.Value}
 	}
 	return err
 }
@@ -177,8 +173,7 @@ func (j *Journal) save(request wire.SaveStep) (err error) {
 	if size := len(request.Value); size > wire.MaxValueBytes {
 		return j.Fail(request.Name, fmt.Sprintf("the value is too large: %d bytes, maximum %d", size, wire.MaxValueBytes))
 	}
-	request.IsMarker = request.IsMarker && j.Store.HasRecovery()
-	request.HasDiverged = j.task.FailedAttempts > 0 && j.Store.HasRecovery() &&
+	request.HasDiverged = j.task.FailedAttempts > 0 &&
 		j.hasUnasked(func(step wire.Step) bool { return step.Source == wire.FromWorker && step.Attempt == j.task.Attempt-1 })
 	var step wire.Step
 	if j.unlocked(func() { step, err = j.Store.Save(request) }); err != nil {

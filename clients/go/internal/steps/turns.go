@@ -64,7 +64,7 @@ func (o *Operation) position() position {
 			}
 		}
 	}
-	if p.at, p.isOrdered = p.number, p.isOrdered && j.hasOrder && !o.IsNested; p.isCanceled {
+	if p.at, p.isOrdered = p.number, p.isOrdered && !o.IsNested; p.isCanceled {
 		p.at = max(p.at, j.cancelNumber())
 	} else if o.wantsTurn {
 		o.placed = p

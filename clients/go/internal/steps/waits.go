@@ -59,7 +59,7 @@ func (o *Operation) wait(waits []wire.Wait, forAll bool) error {
 	}
 	for j.touch(); j.load(o.Name) == nil && j.interruption() == nil && o.isBlocked(); {
 		switch isDriver := j.driver() == o; {
-		case isDriver && j.hasOrder && len(j.running) > 0:
+		case isDriver && len(j.running) > 0:
 			o.pollIfDue()
 		case isDriver && j.maySuspend():
 			o.suspendIfDue()

@@ -20,7 +20,6 @@ const (
 	// Longer than the default timeout of a try, so that a call gets past a hung node.
 	callFor        = 6 * time.Second
 	exitFor        = time.Second
-	pauseFor       = time.Minute
 	maxCallBytes   = 255 << 10
 	maxCallWrites  = 1000
 	maxUnsentBytes = 8 << 20
@@ -40,8 +39,7 @@ type Sender struct {
 	unsent      map[*Log]int
 	unsentBytes int
 	// The number of logs after the last eviction, which spares running attempts however many there are.
-	spared      int
-	pausedUntil time.Time
+	spared int
 }
 
 // write is a TaskLogWrite. It has no page if it is a deletion.
@@ -62,18 +60,12 @@ func New(to *nodes.Nodes, keepsAll bool) *Sender {
 	return &Sender{nodes: to, keepsAll: keepsAll, hasFailure: make(chan struct{}, 1), unsent: map[*Log]int{}}
 }
 
-// Open returns an attempt's log. It returns nil if the sender is nil, or while the server doesn't support task logs.
+// Open returns an attempt's log. It returns nil if the sender is nil.
 func (s *Sender) Open(lease wire.Lease) *Log {
-	if s == nil || s.isPaused() {
+	if s == nil {
 		return nil
 	}
 	return &Log{sender: s, lease: lease, openedAt: time.Now(), state: running}
-}
-
-func (s *Sender) isPaused() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return time.Now().Before(s.pausedUntil)
 }
 
 // track accounts for a change of a log, and enforces the limits. The caller must hold the lock.
@@ -140,9 +132,6 @@ func (s *Sender) Start() (stop func()) {
 
 // send sends each changed log of at least this importance. It returns false if the server has not stored everything.
 func (s *Sender) send(ctx context.Context, least state) bool {
-	if s.isPaused() {
-		return false
-	}
 	var writes []write
 	size := 0
 	for _, l := range s.due(least) {
@@ -228,17 +217,11 @@ func (s *Sender) call(ctx context.Context, writes []write) bool {
 }
 
 func (s *Sender) handleError(err error, writes []write) {
-	if code := wire.CodeOf(err); code != wire.Unimplemented && code != wire.FailedPrecondition {
-		for _, w := range writes {
-			w.log.isRejected = w.log.isRejected || code != "" && !code.IsRetryable()
-		}
-		if s.warnings.IsDue("") {
-			s.nodes.Log().Warn("cannot send task logs; retrying", "error", err)
-		}
-		return
+	code := wire.CodeOf(err)
+	for _, w := range writes {
+		w.log.isRejected = w.log.isRejected || code != "" && !code.IsRetryable()
 	}
-	s.mu.Lock()
-	s.pausedUntil = time.Now().Add(pauseFor)
-	s.mu.Unlock()
-	s.nodes.WarnOnce("task logs are not captured until all nodes of the server are upgraded")
+	if s.warnings.IsDue("") {
+		s.nodes.Log().Warn("cannot send task logs; retrying", "error", err)
+	}
 }

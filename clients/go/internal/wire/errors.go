@@ -34,9 +34,7 @@ const (
 const (
 	LeaseLost       = "lease_lost"
 	TaskMismatch    = "task_mismatch"
-	ClusterVersion  = "cluster_version"
 	DiskFull        = "disk_full"
-	UnknownField    = "unknown_field"
 	MessageTooLarge = "message_too_large"
 	Gateway         = "gateway"
 )
@@ -87,10 +85,7 @@ func ReasonOf(err error) string {
 	if !errors.As(err, &rejection) {
 		return ""
 	}
-	if rejection.Reason == "" {
-		return legacyReason(rejection)
-	}
-	return rejection.Reason
+	return cmp.Or(rejection.Reason, string(rejection.Code))
 }
 
 var byStatus = map[int]Code{

@@ -1,9 +1,6 @@
 package wire
 
-import (
-	"encoding/json"
-	"slices"
-)
+import "encoding/json"
 
 // The messages contain only the fields of proto/corndogs/v1alpha1 that this client uses, which are documented there.
 
@@ -136,7 +133,6 @@ type Get struct {
 // TaskDetails is GetTaskResponse, and ListedTask.
 type TaskDetails struct {
 	Status        string `json:"status"`
-	IsPayloadKept bool   `json:"isPayloadKept"`
 	Task          *Task  `json:"task"`
 	IsArchived    bool   `json:"isArchived"`
 	IsInFlight    bool   `json:"isInFlight"`
@@ -243,10 +239,9 @@ func (*Complete) Names() (field, method string) { return "complete", "CompleteTa
 // Move is an UpdateTaskRequest that moves a task to its next stage.
 type Move struct {
 	Target
-	NewState string `json:"newState"`
-	Payload  []byte `json:"payload,omitempty"`
-	Priority *Int   `json:"priority,omitempty"`
-	// These four require CanStages.
+	NewState    string         `json:"newState"`
+	Payload     []byte         `json:"payload,omitempty"`
+	Priority    *Int           `json:"priority,omitempty"`
 	ClearSteps  bool           `json:"clearSteps,omitempty"`
 	ReadSignals *ReadSignals   `json:"readSignals,omitempty"`
 	Used        map[string]Int `json:"used,omitempty"`
@@ -315,36 +310,16 @@ const (
 // Names implements Operation.
 func (*Release) Names() (field, method string) { return "release", "ReleaseTask" }
 
-// Capabilities are the features that a server announces.
-type Capabilities []string
-
-// The capabilities that this client uses.
-const (
-	CanReasons       = "reasons"
-	CanSteps         = "steps"
-	CanStepRecovery  = "step_recovery"
-	CanStepOrder     = "step_order"
-	CanStrictCancel  = "strict_cancel"
-	CanAbandoned     = "abandoned_handlers"
-	CanRelease       = "release"
-	CanRetryFallback = "retry_fallback"
-	CanQueueWeights  = "queue_weights"
-	CanStages        = "stages"
-	CanOverruns      = "overruns"
-	OrderedQueues    = "ordered_queues"
-)
-
-// Has reports whether the capability was announced.
-func (c Capabilities) Has(name string) bool { return slices.Contains(c, name) }
+// OrderedQueues is the capability that the server announces while one of a worker's queues is ordered.
+const OrderedQueues = "ordered_queues"
 
 // WorkRequest is a worker's message in its stream.
 type WorkRequest struct {
-	Hello  *Hello            `json:"hello,omitempty"`
-	Credit Int               `json:"credit,omitempty"`
-	Acts   []json.RawMessage `json:"acts,omitempty"`
-	Drain  bool              `json:"drain,omitempty"`
-	// Requires CanAbandoned.
-	Abandoned *Abandoned `json:"abandoned,omitempty"`
+	Hello     *Hello            `json:"hello,omitempty"`
+	Credit    Int               `json:"credit,omitempty"`
+	Acts      []json.RawMessage `json:"acts,omitempty"`
+	Drain     bool              `json:"drain,omitempty"`
+	Abandoned *Abandoned        `json:"abandoned,omitempty"`
 }
 
 // Hello is WorkHello.
@@ -373,7 +348,7 @@ type WorkResponse struct {
 	Lost         []LostLease       `json:"lost"`
 	IsDrained    bool              `json:"isDrained"`
 	IsLeaving    bool              `json:"isLeaving"`
-	Capabilities Capabilities      `json:"capabilities"`
+	Capabilities []string          `json:"capabilities"`
 }
 
 // OperationResult is WorkAnswer.
