@@ -2,7 +2,6 @@
 
 import { Connection } from "./connection.js";
 import { ResultMissing, TaskFailed } from "./errors.js";
-import { isUnknownField } from "./legacy.js";
 import { Limits } from "./limits.js";
 import type { CallOptions, ChangeOptions } from "./nodes.js";
 import { toBase64 } from "./platform.js";
@@ -29,7 +28,6 @@ import { collisionOf, warnOfOwnKey } from "./shared-keys.js";
 import { bulkFilterOf, changeAll, filtersOf, type ListedTask, type ListOptions, type TaskFilter } from "./task-filter.js";
 import {
   addressOf,
-  callVersion6,
   cancelByKey,
   type Receipt,
   readSteps,
@@ -226,10 +224,8 @@ export class Client {
    * or else the one that finished last.
    */
   async get(task: TaskTarget, options?: CallOptions): Promise<FoundTask | undefined> {
-    let found = await callVersion6<wire.Found>(this.connection, "GetTask", await addressOf(task, "get"), options);
-    // An older server would reject this field in the first call.
-    if (found.isPayloadKept)
-      found = await this.connection.call("GetTask", { uuid: found.task?.uuid, withKeptPayload: true }, options);
+    const request = { ...(await addressOf(task, "get")), withKeptPayload: true };
+    const found = await this.connection.call<wire.Found>("GetTask", request, options);
     return found.task && { ...taskOf(found.task), status: found.status as Status };
   }
 
@@ -237,8 +233,7 @@ export class Client {
   async rerun(task: TaskRef, options: ChangeOptions & { input?: unknown } = {}): Promise<SubmittedTask> {
     checkNames(options, ["input", "signal", "idempotencyKey"]);
     const payload = options.input === undefined ? undefined : toBase64((await encode(undefined, options.input, "input")).json);
-    const answer = await callVersion6<{ task: wire.Task; existing?: boolean }>(
-      this.connection,
+    const answer = await this.connection.call<{ task: wire.Task; existing?: boolean }>(
       "RerunTask",
       { uuid: uuidOf(task), payload },
       options,
@@ -254,16 +249,10 @@ export class Client {
     const address = await addressOf(task, "cancel");
     if (address.uniqueKey)
       return cancelByKey(this.connection, address, (uuid) => this.cancel(uuid, { force, signal: options.signal }), options);
-    try {
-      const found = await this.connection.call<wire.Found>("CancelTask", { ...address, force: force || undefined }, options);
-      return (
-        found.task?.currentState === "canceled" || (found.task?.isCanceling === true && found.task.currentState !== "completed")
-      );
-    } catch (error) {
-      // Such a server always cancels immediately.
-      if (force && isUnknownField(error, "force")) return this.cancel(task, options);
-      throw error;
-    }
+    const found = await this.connection.call<wire.Found>("CancelTask", { ...address, force: force || undefined }, options);
+    return (
+      found.task?.currentState === "canceled" || (found.task?.isCanceling === true && found.task.currentState !== "completed")
+    );
   }
 
   /** Iterates over the matching tasks, fetching pages as needed: `list({ of: sendMail, status: "dead" })`. */
@@ -275,12 +264,7 @@ export class Client {
     for (const filter of filtersOf(wanted)) {
       let page: { tasks?: { task: wire.Task; status?: Status }[]; nextPageToken?: string } = {};
       do {
-        page = await callVersion6(
-          this.connection,
-          "ListTasks",
-          { ...request, filter, pageToken: page.nextPageToken },
-          { signal },
-        );
+        page = await this.connection.call("ListTasks", { ...request, filter, pageToken: page.nextPageToken }, { signal });
         for (const listed of page.tasks ?? []) {
           const task = defined<Result>(listed.task, { definition: wanted.of });
           const args = await check(wanted.of?.options.input, task.input, task.name).catch(() => undefined);

@@ -1,7 +1,6 @@
 /** Sends single HTTP requests and interprets their responses. */
 
 import { CODES, type CorndogsError, errorOf } from "./errors.js";
-import { reasonOf } from "./legacy.js";
 import type { ClientOptions } from "./settings.js";
 
 export interface HttpResponse {
@@ -80,8 +79,7 @@ function codeOf(status: number): string {
 /** Converts a rejection by the server, whose code is a name or a gRPC number. */
 export function rejectionOf({ code, message, reason }: { code?: unknown; message?: unknown; reason?: unknown }): CorndogsError {
   const name = typeof code === "string" ? code : (CODES[Number(code)] ?? "internal");
-  const text = String(message || name);
-  return errorOf(name, text, { reason: reason ? String(reason) : reasonOf(name, text) });
+  return errorOf(name, String(message || name), { reason: reason ? String(reason) : undefined });
 }
 
 /** Parses a JSON object. Returns `undefined` if the text isn't one. */

@@ -2,7 +2,6 @@
 
 import type { Connection } from "./connection.js";
 import { milliseconds, type Span, seconds } from "./duration.js";
-import { isUnknownField } from "./legacy.js";
 import type { CallOptions, ChangeOptions } from "./nodes.js";
 import { checkNames, int64 } from "./requests.js";
 import * as wire from "./wire.js";
@@ -182,10 +181,8 @@ export class Limits {
    * contain this text; with `key`, exactly that key.
    */
   async get(name: string, options: CallOptions & { find?: string; key?: LimitKey } = {}): Promise<Limit | undefined> {
-    const key = keyOf(options.key);
-    const request = { name, key, maxKeys: key ? wire.MAX_BATCH : KEYS_SHOWN, find: key ?? options.find };
-    const limit = (await this.#call("GetLimits", request, "key", options)).find((limit) => limit.name === name);
-    return limit && { ...limit, uses: limit.uses.filter((use) => !key || use.key === key) };
+    const request = { name, key: keyOf(options.key), maxKeys: KEYS_SHOWN, find: options.find };
+    return limitsIn(await this.#caller.call("GetLimits", request, options)).find((limit) => limit.name === name);
   }
 
   /** Returns all limits. */
@@ -215,16 +212,6 @@ export class Limits {
    */
   async resume(name: string, options: ChangeOptions & { key?: LimitKey; allKeys?: boolean } = {}): Promise<boolean> {
     const request = { name, key: keyOf(options.key), allKeys: options.allKeys || undefined };
-    return (await this.#call("PauseLimit", request, "allKeys", options)).length > 0;
-  }
-
-  /** Repeats the call without the field `optional` if the server is too old for it. */
-  async #call(method: string, request: object, optional: string, options: ChangeOptions): Promise<Limit[]> {
-    try {
-      return limitsIn(await this.#caller.call(method, request, options));
-    } catch (error) {
-      if (!isUnknownField(error, optional)) throw error;
-      return limitsIn(await this.#caller.call(method, { ...request, [optional]: undefined }, options));
-    }
+    return limitsIn(await this.#caller.call("PauseLimit", request, options)).length > 0;
   }
 }

@@ -4,7 +4,6 @@ import { type Span, seconds } from "./duration.js";
 import type { Caller, CallOptions, ChangeOptions } from "./nodes.js";
 import { backoffOf, checkNames, int64 } from "./requests.js";
 import type { Status } from "./responses.js";
-import { callVersion6 } from "./task-values.js";
 import type { Backoff } from "./types.js";
 import * as wire from "./wire.js";
 
@@ -44,8 +43,8 @@ export interface QueueSettings {
   /** How long tasks may wait before a notification is sent; with `"off"`, any wait is acceptable. */
   acceptableWait?: Span | "off";
   /**
-   * The server fails attempts that run for longer, even if their own `timeLimit` is longer. Requires cluster version 9.
-   * From version 10, the reason of the handler's `signal` is a `TimeoutError`.
+   * The server fails attempts that run for longer, even if their own `timeLimit` is longer.
+   * The reason of the handler's `signal` is a `TimeoutError`.
    */
   timeLimit?: Span;
   /** The timeout of tasks that are submitted without one. It is a lease duration, so it doesn't limit the run time. */
@@ -67,11 +66,11 @@ export interface Queue {
   readonly waiting: number;
   readonly delayed: number;
   readonly inFlight: number;
-  /** The number of live tasks with each status; empty if the server is too old to report it. */
+  /** The number of live tasks with each status. */
   readonly statuses: Readonly<Partial<Record<Status, number>>>;
-  /** The approximate size of its data by kind, such as `tasks` or `messages`; unset if the server is too old. */
+  /** The approximate size of its data by kind, such as `tasks` or `messages`. */
   readonly storedBytes?: Readonly<Record<string, number>>;
-  /** The size of its unfinished and dead tasks, with their steps and messages; unset if the server is too old. */
+  /** The size of its unfinished and dead tasks, with their steps and messages. */
   readonly liveBytes?: number;
 }
 
@@ -175,7 +174,7 @@ export class Queues {
       // The server treats an empty list as "unchanged".
       orderBy: orderBy?.length === 0 ? [""] : orderBy,
     };
-    const response = await callVersion6<{ settings?: WireSettings }>(this.#caller, "SetQueue", request, options);
+    const response = await this.#caller.call<{ settings?: WireSettings }>("SetQueue", request, options);
     return settingsIn(response.settings);
   }
 

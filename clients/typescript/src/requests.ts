@@ -53,7 +53,7 @@ export function checkNames(options: object, known: readonly string[]): void {
   if (unknown) throw new TypeError(`${unknown}: unknown option; valid options: ${known.join(", ")}`);
 }
 
-/** Like `checkNames`, where released versions have accepted any name. */
+/** Like `checkNames`, but only warns. */
 export function warnOfNames(subject: string, options: object, known: readonly string[], warn: Inherited["warn"]): void {
   for (const name of Object.keys(options))
     if (!known.includes(name)) warn?.(`${subject}: ignoring the unknown option ${name}; valid options: ${known.join(", ")}`);

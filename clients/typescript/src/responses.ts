@@ -15,10 +15,7 @@ export interface Task<Result = unknown> {
   readonly queue: string;
   /** `submitted`, `submitted-working`, `completed`, `dead`, `canceled` or `expired`, unless custom states are used. */
   readonly state: string;
-  /**
-   * The state in which it waits for its workers, or from which it was claimed if it is running, dead or finished. With a
-   * server before 0.7.0, it is set only in a worker.
-   */
+  /** The state in which it waits for its workers, or from which it was claimed if it is running, dead or finished. */
   readonly stage?: string;
   /** Its input as parsed JSON, or a string if the payload is not JSON. */
   readonly input: unknown;
@@ -48,7 +45,6 @@ export type Status =
 
 /** A task that was looked up or listed. */
 export interface FoundTask<Result = unknown> extends Task<Result> {
-  /** Unset if the server is too old to report it. */
   readonly status?: Status;
 }
 

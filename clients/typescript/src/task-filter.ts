@@ -3,7 +3,6 @@
 import type { Caller, CallOptions } from "./nodes.js";
 import { checkNames, uuidOf } from "./requests.js";
 import type { FoundTask, Status } from "./responses.js";
-import { callVersion6 } from "./task-values.js";
 import type { AnyDefinition, TaskRef } from "./types.js";
 import * as wire from "./wire.js";
 
@@ -76,7 +75,7 @@ export function bulkFilterOf(tasks: TaskRef | TaskFilter, method: string): TaskF
   return tasks as TaskFilter;
 }
 
-/** Runs a bulk operation, and returns the number of changed tasks. In JSON, older nodes reject unknown conditions. */
+/** Runs a bulk operation, and returns the number of changed tasks. In JSON, a node rejects unknown conditions. */
 export async function changeAll(
   caller: Caller,
   method: string,
@@ -96,7 +95,7 @@ export async function changeAll(
         maxTasks: wire.MAX_BATCH,
         pageToken: page.nextPageToken,
       };
-      page = await callVersion6(caller, method, { target, ...changes }, { signal });
+      page = await caller.call(method, { target, ...changes }, { signal });
       count += Number(page.changed ?? 0);
     } while (page.nextPageToken);
   }

@@ -1,7 +1,6 @@
 /** The calls with which a client sends messages to a task and reads its durable values. */
 
-import { type CorndogsError, errorOf, ResultMissing, TaskFailed } from "./errors.js";
-import { unknownField } from "./legacy.js";
+import { ResultMissing, TaskFailed } from "./errors.js";
 import type { Caller, CallOptions, Policy } from "./nodes.js";
 import { requestOf, uuidOf } from "./requests.js";
 import { jsonOrText } from "./responses.js";
@@ -65,20 +64,8 @@ export async function addressOf(task: TaskTarget, method: string): Promise<Addre
   return { queue, uniqueKey };
 }
 
-/** Makes a call whose method or fields an older server rejects. */
-export function callVersion6<Response>(caller: Caller, method: string, request: object, policy?: Policy): Promise<Response> {
-  return caller.call<Response>(method, request, policy).catch((cause: CorndogsError) => {
-    if (cause?.reason === "unknown_field") {
-      const message = `${unknownField(cause) ?? method}: the server is too old for this request; upgrade all nodes`;
-      throw errorOf("failed_precondition", message, { cause, reason: "cluster_version" });
-    }
-    if (cause?.code !== "unimplemented") throw cause;
-    throw errorOf(cause.code, `${method} requires cluster version 6; upgrade all nodes`, { cause });
-  });
-}
-
 export async function sendMessage(caller: Caller, request: object, policy: Policy): Promise<Receipt> {
-  const sent = await callVersion6<Address & Partial<Receipt>>(caller, "SendMessage", request, policy);
+  const sent = await caller.call<Address & Partial<Receipt>>("SendMessage", request, policy);
   const { uuid, queue = "", uniqueKey: unique, messageId = "", submitted = false } = sent;
   if (!uuid) throw new TaskFailed("cannot send the message: the task has finished or does not exist", "");
   return { uuid, queue, unique, messageId, submitted };
@@ -92,7 +79,7 @@ export async function cancelByKey(
   { signal }: CallOptions,
 ): Promise<boolean> {
   for (let tried: string | undefined; ;) {
-    const { uuid } = await callVersion6<FoundStep>(caller, "GetStep", { ...address, name: "cancel" }, { signal });
+    const { uuid } = await caller.call<FoundStep>("GetStep", { ...address, name: "cancel" }, { signal });
     if (!uuid || uuid === tried) return false;
     if (await cancel(uuid)) return true;
     tried = uuid;
@@ -120,7 +107,7 @@ export async function readValue(
   const waitMs = wait ? wire.MAX_WAIT_MS : 0;
   for (;;) {
     const policy = { signal, waitMs, isRepeated: wait };
-    const { step, state = "", hasEnded } = await callVersion6<FoundStep>(caller, "GetStep", { ...request, waitMs }, policy);
+    const { step, state = "", hasEnded } = await caller.call<FoundStep>("GetStep", { ...request, waitMs }, policy);
     if (step && failureOf(step)) throw new ResultMissing(`cannot read ${subject}: ${failureOf(step)}`);
     if (step) return check(schema, jsonOfStep(step), subject);
     if (!wait) return undefined;

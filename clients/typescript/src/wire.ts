@@ -99,7 +99,6 @@ export interface Outcome {
 export interface Found extends Outcome {
   task?: Task;
   status?: string;
-  isPayloadKept?: boolean;
   isArchived?: boolean;
   isInFlight?: boolean;
   errorDetails?: Partial<Fail["errorDetails"]>;
@@ -124,7 +123,6 @@ export interface Move {
   newState: string;
   payload?: string;
   priority?: Int64;
-  /** This and `readSignals` require the capability `stages`, as do the usage and the handler report. */
   clearSteps?: boolean;
   readSignals?: { names: string[] };
 }
@@ -242,7 +240,6 @@ export interface Wait {
 /** A worker's operation on a task. */
 export interface Operation {
   kind: "complete" | "fail" | "release" | "extend" | "update" | "beginStep" | "saveStep" | "suspend";
-  task: Task;
   request: object;
   /** The idempotency key: a resent operation gets its original response. */
   key?: string;

@@ -1,12 +1,10 @@
-/** Calls to nodes that are silent or behind a gateway, and operations for older nodes. */
+/** Calls to nodes that are silent or behind a gateway. */
 
 import assert from "node:assert/strict";
 import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
 import { Client, defineTask } from "corndogs-client";
-import { Legacy } from "../src/legacy.js";
-import type * as wire from "../src/wire.js";
 import { recorder } from "./helpers.js";
 
 const job = defineTask("job");
@@ -69,34 +67,5 @@ test("a gateway's status is retried or named", async (t) => {
   ] as const) {
     statuses.push(status);
     await assert.rejects(client.queues.list(), expected);
-  }
-});
-
-test("without capabilities, the client computes delays and deaths", () => {
-  const invalid = { cause: "RELEASE_CAUSE_INVALID_ARGUMENTS" };
-  const cases: [wire.Operation["kind"], Partial<wire.Task>, object, number | undefined][] = [
-    ["release", { attempt: 1499 }, invalid, 60],
-    ["release", { attempt: 1500 }, invalid, -1],
-    ["fail", { attempt: 10, lastError: "throttled" }, { fallbackBackoff: {} }, 1],
-    ["fail", { failedAttempts: 13 }, { fallbackBackoff: {} }, 300],
-    ["fail", { failedAttempts: 2 }, { fallbackBackoff: { initial: 5, factorPercent: 300 } }, 45],
-    ["fail", { retryBackoff: { initial: 9 } }, { fallbackBackoff: {}, fallbackMaxAttempts: 1 }, undefined],
-    ["fail", {}, { fallbackMaxAttempts: 1 }, -1],
-    ["fail", {}, { fallbackMaxAttempts: 1, notTried: true, retryAfter: 7 }, 7],
-    ["fail", { maxAttempts: 2 }, { fallbackMaxAttempts: 1, retryAfter: 7 }, 7],
-  ];
-  for (const [kind, task, request, retryAfter] of cases) {
-    const sent = new Legacy().translate({ kind, request, task: { uuid: "", queue: "", ...task } }, []);
-    assert.deepEqual([sent.kind, (sent.request as wire.Fail).retryAfter], ["fail", retryAfter]);
-    assert.doesNotMatch(JSON.stringify(sent.request), /fallback|cause/);
-  }
-});
-
-test("a failed probe of an older server is repeated", async () => {
-  for (const error of [{ code: "internal" }, { code: "unauthenticated" }, { code: "unimplemented", reason: "gateway" }]) {
-    const legacy = new Legacy();
-    assert.equal(await legacy.countsFailures(() => Promise.reject(error)), false);
-    assert.equal(await legacy.countsFailures(async () => ({})), true);
-    assert.equal(await legacy.countsFailures(() => assert.fail("probed again")), true);
   }
 });

@@ -110,7 +110,7 @@ test("a lost or unusable response is retried without duplicates", async (t) => {
   }
 });
 
-test("a server without SubmitEach is asked only once", async (t) => {
+test("a gateway without a route for SubmitEach is asked only once", async (t) => {
   const { sizes, submitAll } = await behindProxy(t, (response) => response.writeHead(404).end());
   await submitAll(2);
   await submitAll(2);

@@ -122,30 +122,6 @@ describe("the way to a server", { concurrency: true }, () => {
     });
   }
 
-  test("may lead to a server that is too old for some fields", async (t) => {
-    const address = await serverWith(t);
-    const old = createServer(async (asked, answer) => {
-      const body = Buffer.concat(await asked.toArray());
-      const unknown = /errorDetails|fallbackBackoff|queueWeights|rateLimit/.exec(String(body));
-      const rejection = { code: "invalid_argument", message: `JSON: unrecognized field name '${unknown}' at line 1` };
-      if (unknown) return answer.writeHead(400).end(JSON.stringify(rejection));
-      const passed = request(`http://${address}${asked.url}`, { method: "POST", headers: asked.headers }, (response) =>
-        response.pipe(answer.writeHead(response.statusCode ?? 502)),
-      );
-      return passed.on("error", () => answer.destroy()).end(body);
-    });
-    await new Promise<void>((resolve) => old.listen(0, "127.0.0.1", resolve));
-    t.after(() => old.close().closeAllConnections());
-    const client = new Client(`127.0.0.1:${(old.address() as AddressInfo).port}`, { logger: recorder() });
-    const worker = working(
-      t,
-      new Worker(client, { queueWeights: { mail: 2 } }).handle(double, () => assert.fail("no mail")),
-    );
-    await assert.rejects(client.result(await client.submit(double, { n: 1 }, { maxAttempts: 1 })), /no mail/);
-    await assert.rejects(client.queues.set("mail", { rateLimit: null }), /rateLimit: the server is too old/);
-    await worker.stop();
-  });
-
   test("may be cut, and the worker stops all the same", async (t) => {
     const nobody = createServer().on("connection", (socket) => socket.destroy());
     await new Promise<void>((resolve) => nobody.listen(0, "127.0.0.1", resolve));

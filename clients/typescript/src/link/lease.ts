@@ -328,7 +328,7 @@ export class Lease {
 
   async #complete(complete: wire.Complete, fallback: wire.Fallback | undefined): Promise<CorndogsError | undefined> {
     const { move } = complete;
-    const report = (!move || move.clearSteps) && { used: this.used, handler: this.run?.report() };
+    const report = { used: this.used, handler: this.run?.report() };
     const error = await this.#sendCompletion(move ? "update" : "complete", { ...(move ?? complete), ...report });
     if (error && isFull(error)) return this.#isLost ? error : this.#report("release", { hasBegun: true });
     if (isLeaseLost(error)) this.#exceededLimitS = await this.#lookUpExceededLimit();
@@ -400,7 +400,7 @@ export class Lease {
     // The frequent operations are idempotent without a key, which the server would have to store.
     const isFrequent =
       kind === "extend" || kind === "saveStep" || kind === "beginStep" || (kind === "complete" && this.#state === "completing");
-    const operation = { kind, request, task: this.task, key: isFrequent ? undefined : randomUUID() };
+    const operation = { kind, request, key: isFrequent ? undefined : randomUUID() };
     if (isCompletion) this.#completion = operation;
     this.#dropStaleState();
     return this.#owner.session.act(operation, until);

@@ -76,7 +76,7 @@ export class Leases implements Holder, LeaseOwner {
   }
 
   get reportsStopping(): boolean {
-    return this.phase !== "running" && !this.session.stream.isRunning && this.session.knowsAbandoned;
+    return this.phase !== "running" && !this.session.stream.isRunning;
   }
 
   get #heldCount(): number {
@@ -114,34 +114,19 @@ export class Leases implements Holder, LeaseOwner {
     const leases = tasks.map((task, at) => {
       const cell = { cells, index: firstIndex + CELL_LENGTH * at };
       if (at >= credit) setSlotDeadline(cell, slotBy);
-      // Servers before 0.7.0 report no stage, but the claim has swapped the two states.
-      task.stage ??= task.autoTargetState;
       return new Lease(this, this.#accepted++, task, cell);
     });
     this.#hasPrefetched ||= tasks.length > credit;
     this.#freeCell.index += CELL_LENGTH * tasks.length;
     for (const lease of leases) this.#add(lease);
 
-    const { capabilities, legacy, nodes } = this.session;
+    const isOrdered = this.session.capabilities.includes("ordered_queues");
     if (this.phase !== "running") for (const lease of leases) lease.withdraw();
     else if (this.#hasStalled(now()) || isLate)
       await Promise.all(leases.map(async (one) => (await one.extend()) || one.withdraw()));
-    const mayLackCounts = capabilities.length === 0 && tasks.some((task) => Number(task.attempt) > 1 && !task.failedAttempts);
-    const countsFailures = !mayLackCounts || (await legacy.countsFailures(nodes.call.bind(nodes)));
     const positions = { firstId, firstIndex, cells: cells === this.#sentCells ? undefined : cells };
     this.#sentCells = cells;
-    const [isOrdered, hasRecovery] = [capabilities.includes("ordered_queues"), capabilities.includes("step_recovery")];
-    this.send({
-      kind: "tasks",
-      tasks,
-      ...positions,
-      countsFailures,
-      isOrdered,
-      hasRecovery,
-      hasOrder: capabilities.includes("step_order"),
-      hasStrictCancel: capabilities.includes("strict_cancel"),
-      hasStages: capabilities.includes("stages"),
-    });
+    this.send({ kind: "tasks", tasks, ...positions, isOrdered });
   }
 
   #add(lease: Lease): void {
@@ -165,7 +150,7 @@ export class Leases implements Holder, LeaseOwner {
     const running = this.#attempts.get(uuid)?.filter(({ run }) => {
       if (!run?.beganAt || run.isSuspending || run.hasOutlivedHold) return false;
       // Past its time limit, a handler can no longer complete the task.
-      return !(run.isOverdue && run.isAbandoned && this.session.knowsAbandoned);
+      return !(run.isOverdue && run.isAbandoned);
     });
     return Number(running?.at(-1)?.task.attempt ?? 0);
   }

@@ -70,10 +70,6 @@ export const SLOT_WAIT_MS = 500;
 export interface HeldTask extends Cell {
   id: number;
   task: wire.Task;
-  hasRecovery: boolean;
-  hasOrder: boolean;
-  hasStrictCancel: boolean;
-  hasStages: boolean;
 }
 
 /** An operation on a task's durable values. */
@@ -107,17 +103,7 @@ export interface Delivery {
   /** Unset if they are those of the previous delivery. */
   cells: BigInt64Array | undefined;
   firstIndex: number;
-  /** If false, any earlier attempt may have failed. */
-  countsFailures: boolean;
   isOrdered: boolean;
-  /** Whether the server has the capability `step_recovery`. */
-  hasRecovery: boolean;
-  /** Whether it has `step_order`. */
-  hasOrder: boolean;
-  /** Whether it has `strict_cancel`. */
-  hasStrictCancel: boolean;
-  /** Whether it has `stages`. */
-  hasStages: boolean;
 }
 
 export interface Abort {

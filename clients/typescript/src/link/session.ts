@@ -3,7 +3,6 @@
 import { Latch, sleep } from "../abort.js";
 import { CorndogsError, errorOf } from "../errors.js";
 import { retryDelayOf } from "../http.js";
-import { isUnknownField, Legacy, needsCapabilities } from "../legacy.js";
 import { type Logger, warnOnce } from "../log.js";
 import { isFatalAtStart, type Nodes } from "../nodes.js";
 import * as wire from "../wire.js";
@@ -32,8 +31,6 @@ export class Session implements StreamOwner {
   readonly nodes: Nodes;
   readonly holder: Holder;
   readonly stream: Stream;
-  readonly legacy = new Legacy();
-  /** Those of the current stream, or of the latest claim. */
   capabilities: readonly string[] = [];
   isAccepted = false;
   abandoned: AbandonedCounts = { count: 0, occupiedSlots: 0 };
@@ -41,7 +38,6 @@ export class Session implements StreamOwner {
   readonly #log: Logger;
   readonly #warn: (message: string) => void;
   readonly #ending = new AbortController();
-  #omitsWeights = false;
   #freed = new Latch();
 
   constructor(setup: Setup, nodes: Nodes, log: Logger, holder: Holder) {
@@ -65,28 +61,7 @@ export class Session implements StreamOwner {
 
   claim(): object {
     const { queues, state: currentState, queueWeights, name: worker, leaseS: overrideTimeout } = this.#setup;
-    return {
-      queue: queues[0],
-      queues: queues.slice(1),
-      currentState,
-      worker,
-      overrideTimeout,
-      ...(!this.#omitsWeights && { queueWeights }),
-    };
-  }
-
-  announce(capabilities: readonly string[]): void {
-    this.capabilities = capabilities;
-    if (this.#setup.queueWeights && !capabilities.includes("queue_weights")) {
-      this.#warn("queueWeights: ignored, because the server does not support queue weights; upgrade all nodes");
-    } else if (this.#omitsWeights) {
-      this.#omitsWeights = false;
-      this.stream.reconnect("the server now supports queue weights");
-    }
-  }
-
-  get knowsAbandoned(): boolean {
-    return this.capabilities.includes("abandoned_handlers");
+    return { queue: queues[0], queues: queues.slice(1), currentState, worker, overrideTimeout, queueWeights };
   }
 
   reportAbandoned(counts: AbandonedCounts): void {
@@ -94,13 +69,6 @@ export class Session implements StreamOwner {
     if (counts.count > 0) this.nodes.headers["corndogs-abandoned"] = `${counts.count},${counts.occupiedSlots}`;
     else delete this.nodes.headers["corndogs-abandoned"];
     this.stream.flushSoon();
-  }
-
-  simplifyClaim(rejection: CorndogsError): boolean {
-    if (this.#omitsWeights || !isUnknownField(rejection, "queueWeights")) return false;
-    this.#omitsWeights = true;
-    this.announce([]);
-    return true;
   }
 
   /** Signals that more tasks may fit. */
@@ -118,24 +86,19 @@ export class Session implements StreamOwner {
   /** Sends an operation, and waits for its response until the deadline `until`. */
   async act(operation: wire.Operation, until: number): Promise<Reply> {
     const reply = (await this.stream.act(operation, until)) ?? (await this.#call(operation, until));
-    const simpler = reply.error && this.legacy.downgrade(operation, reply.error);
-    if (simpler) return this.act(simpler, until);
     for (const warning of reply.warnings ?? []) this.#warn(warning);
-    const lacksState = !reply.error && !reply.state && needsCapabilities(operation);
-    return lacksState && this.legacy.hasKilled(operation) ? { state: "dead" } : reply;
+    return reply;
   }
 
   /** Returns the queue's time limit in seconds if that has ended the attempt, and otherwise 0. */
   async exceededTimeLimit({ uuid, attempt }: wire.Lease): Promise<number> {
-    if (!this.capabilities.includes("overruns")) return 0;
     type Response = { task?: { overrun?: { attempt: string; timeLimit: string } } };
     const policy = { signal: AbortSignal.timeout(LOOK_UP_MS) };
     const overrun = (await this.nodes.call<Response>("GetTask", { uuid }, policy).catch(() => undefined))?.task?.overrun;
     return overrun && overrun.attempt === attempt ? Number(overrun.timeLimit) : 0;
   }
 
-  async #call(operation: wire.Operation, until: number): Promise<Reply> {
-    const { kind, request, key } = this.legacy.translate(operation, this.capabilities);
+  async #call({ kind, request, key }: wire.Operation, until: number): Promise<Reply> {
     const signal = AbortSignal.timeout(Math.ceil(Math.min(Math.max(until - now(), 1), this.nodes.settings.retryForMs)));
     try {
       type Response = wire.Found & wire.Answer & { step?: wire.Step };
@@ -163,7 +126,6 @@ export class Session implements StreamOwner {
       } catch (error) {
         if (this.#ending.signal.aborted) continue;
         if (!(error instanceof CorndogsError)) throw error;
-        if (this.simplifyClaim(error)) continue;
         if (!this.isAccepted && (isFatalAtStart(error.code) || error.code === "unimplemented")) throw error;
         // The client already logs that no node responds.
         if (error.code !== "unavailable" && error.message !== logged) this.#log.warn(`claim failed; retrying: ${error.message}`);
@@ -181,7 +143,7 @@ export class Session implements StreamOwner {
     const { tasks, capabilities = [] } = await this.nodes.call<WorkResponse>("GetNextTasks", request, policy);
     this.isAccepted = true;
     if (!tasks?.length) return;
-    this.announce(capabilities);
+    this.capabilities = capabilities;
     // The response to a retry may date from the first try.
     this.holder.accept(tasks, retries > 0 || now() >= lateAt);
   }

@@ -10,7 +10,6 @@ import { randomUUID } from "node:crypto";
 import { Latch, sleep } from "../abort.js";
 import { CorndogsError, errorOf, isRetryable } from "../errors.js";
 import { rejectionOf, retryDelayOf } from "../http.js";
-import { type Legacy, needsCapabilities } from "../legacy.js";
 import { isFatalAtStart, isRejection, type Nodes } from "../nodes.js";
 import type * as wire from "../wire.js";
 import { Channel, type WorkResponse } from "./channel.js";
@@ -20,8 +19,6 @@ import type { AbandonedCounts, Setup } from "./messages.js";
 const MAX_OPERATIONS_LENGTH = 1 << 19;
 const MAX_OPERATIONS = 1000;
 const PROBE_MS = 2000;
-/** A server with capabilities responds immediately if the hello lists tasks. One without may remain silent. */
-const ANNOUNCE_MS = 1000;
 
 /** The response to an operation. An error with the code `unavailable` means that it timed out, or that a disk is full. */
 export type Reply = wire.Answer & { error?: CorndogsError };
@@ -40,17 +37,12 @@ export interface Holder {
 export interface StreamOwner {
   readonly nodes: Nodes;
   readonly holder: Holder;
-  readonly legacy: Legacy;
-  readonly capabilities: readonly string[];
-  /** Whether they include `abandoned_handlers`. */
-  readonly knowsAbandoned: boolean;
+  /** Those of the current stream, or of the latest claim. */
+  capabilities: readonly string[];
   readonly abandoned: AbandonedCounts;
   /** Whether the server has ever accepted the worker. */
   isAccepted: boolean;
   claim(): object;
-  /** Returns whether the next claim avoids this rejection. */
-  simplifyClaim(rejection: CorndogsError): boolean;
-  announce(capabilities: readonly string[]): void;
 }
 
 interface Pending {
@@ -75,8 +67,6 @@ export class Stream {
   /** The number of tasks that the current channel has delivered, and the number requested from it. */
   #brought = 0;
   #credit = 0;
-  /** Set until the capabilities of the current channel are known. */
-  #announceBy: number | undefined;
   /** What the current channel has reported, in its header or since. */
   #sentCounts: AbandonedCounts | undefined;
   #isClosed = false;
@@ -127,7 +117,6 @@ export class Stream {
       const why = await channel.ended;
       if (this.#isClosed) break;
       if (why.code === "unimplemented") return why;
-      if (this.#owner.simplifyClaim(why)) continue;
       // A gateway may consider only streams invalid.
       const isRejected = isRejection(why.code) && !(why.reason === "gateway" && why.code === "invalid_argument");
       if (isRejected && isFatalAtStart(why.code) && !this.#owner.isAccepted) throw why;
@@ -156,7 +145,6 @@ export class Stream {
       this.#nodes.answered(node);
       this.#onMessage(response);
     });
-    this.#announceBy = Infinity;
     this.#unsent = [...this.#unanswered.keys()];
     this.#sentCounts = this.#owner.abandoned;
     this.#brought = 0;
@@ -171,8 +159,8 @@ export class Stream {
     return this.#owner.holder.capacity(this.#prefetch === "auto" ? 0 : this.#prefetch);
   }
 
-  #onMessage({ answers = [], lost = [], tasks = [], capabilities = [], isDrained, isLeaving }: WorkResponse): void {
-    if (capabilities.length > 0 || this.#announceBy) this.#announce(capabilities);
+  #onMessage({ answers = [], lost = [], tasks = [], capabilities, isDrained, isLeaving }: WorkResponse): void {
+    if (capabilities) this.#owner.capabilities = capabilities;
     // This only resolves promises, so a rejected heartbeat takes effect after `lost` has supplied the reason.
     for (const answer of answers) {
       const error = answer.code ? rejectionOf(answer) : undefined;
@@ -189,12 +177,6 @@ export class Stream {
     if (tasks.length > 0) this.#owner.holder.accept(tasks, isLate, credit);
     if (isDrained) this.#drained.set();
     if (isLeaving) this.reconnect("the node is shutting down");
-  }
-
-  #announce(capabilities: readonly string[]): void {
-    this.#announceBy = undefined;
-    this.#owner.announce(capabilities);
-    this.flushSoon();
   }
 
   /** Keeps the server from delivering this attempt again after a reconnect. */
@@ -226,9 +208,6 @@ export class Stream {
     for (const [id, { until }] of this.#unanswered) {
       if (time >= until) this.#settle(id, { error: errorOf("unavailable", "no response on the worker stream") });
     }
-    if (!this.#announceBy || this.#unsent.length === 0 || !this.#channel?.isOpen || !this.#channel.isUnderstood) return;
-    if (time >= this.#announceBy) this.#announce([]);
-    else this.#announceBy = Math.min(this.#announceBy, time + ANNOUNCE_MS);
   }
 
   /** Asks the server to stop sending tasks. Resolves once no more are in transit. */
@@ -252,9 +231,8 @@ export class Stream {
     });
   }
 
-  /** A node without the capability would end the stream. */
   #takeChangedCounts(): AbandonedCounts | undefined {
-    if (this.#sentCounts === this.#owner.abandoned || this.#announceBy || !this.#owner.knowsAbandoned) return undefined;
+    if (this.#sentCounts === this.#owner.abandoned) return undefined;
     this.#sentCounts = this.#owner.abandoned;
     return this.#sentCounts;
   }
@@ -277,16 +255,13 @@ export class Stream {
     } while (next < unsent.length);
   }
 
-  /** Encodes an operation for the current node, if it can be sent now. */
+  /** Encodes an operation, unless it has its response or needs a unary call. */
   #encode(id: number): string | undefined {
     const operation = this.#unanswered.get(id)?.operation;
-    if (operation && this.#announceBy && needsCapabilities(operation)) this.#unsent.push(id);
-    else if (operation) {
-      const { kind, request, key } = this.#owner.legacy.translate(operation, this.#owner.capabilities);
-      const json = JSON.stringify({ id, key, [kind]: request });
-      if (json.length <= MAX_OPERATIONS_LENGTH) return json;
-      this.#settle(id, undefined);
-    }
+    if (!operation) return undefined;
+    const json = JSON.stringify({ id, key: operation.key, [operation.kind]: operation.request });
+    if (json.length <= MAX_OPERATIONS_LENGTH) return json;
+    this.#settle(id, undefined);
     return undefined;
   }
 }

@@ -12,7 +12,6 @@ const INTERVAL_MS = 1000;
 const AFTER_FAILURE_MS = 10;
 const CALL_MS = 5000;
 const EXIT_MS = 1000;
-const PAUSE_MS = 60_000;
 const REMIND_MS = 300_000;
 /** One more write, with every character escaped, still fits into 256 KiB. */
 const FULL_CALL_BYTES = 230 << 10;
@@ -52,7 +51,6 @@ export class TaskLogs {
   #soon: NodeJS.Timeout | undefined;
   /** Whether the server has stored all of the last call. If not, even failures wait for the next interval. */
   #isAccepted = true;
-  #pausedUntil = 0;
   #remindAt = 0;
 
   constructor(setup: LogSetup, nodes: Nodes, log: Logger) {
@@ -66,9 +64,8 @@ export class TaskLogs {
     Atomics.sub(this.#setup.backlog, 0, backlogOf(text));
     const log = this.#logs.get(id) ?? { id, task, pages: new LogPages(), outcome: RUNNING, size: 0, sentAt: 0 };
     this.#logs.set(id, log);
-    const isPaused = now() < this.#pausedUntil;
-    if (isPaused || omittedBytes) log.pages.skip(omittedBytes + (isPaused ? Buffer.byteLength(text) : 0));
-    if (!isPaused) log.pages.append(text);
+    if (omittedBytes) log.pages.skip(omittedBytes);
+    log.pages.append(text);
     this.#update(log);
     if (this.#unsentBytes > MAX_UNSENT_BYTES || this.#logs.size > MAX_LOGS) this.#evict();
   }
@@ -81,7 +78,7 @@ export class TaskLogs {
     const isUnwanted = isCompleted && !this.#setup.keepsAll;
     log.needsDiscard = isUnwanted && log.sentAt > 0;
     if (isUnwanted) log.pages.dropText();
-    if ((isUnwanted || now() < this.#pausedUntil) && !log.sentAt) this.#forget(log);
+    if (isUnwanted && !log.sentAt) this.#forget(log);
     else this.#update(log);
     if (!isCompleted) this.sendSoon(id);
   }
@@ -137,7 +134,6 @@ export class TaskLogs {
 
   /** Sends each log once. One that has just been sent goes last, so that a flood doesn't starve the others. */
   async #sendEach(logs: Log[]): Promise<void> {
-    if (now() < this.#pausedUntil) return;
     let [writes, size] = [[] as Write[], 0];
     const rank = ({ isRejected, outcome }: Log) => (isRejected ? COMPLETED + 1 : outcome);
     for (const log of logs.sort((a, b) => rank(a) - rank(b) || a.sentAt - b.sentAt || a.size - b.size)) {
@@ -164,7 +160,7 @@ export class TaskLogs {
     const answer = await this.#nodes.tryOnce(this.#nodes.preferred, "WriteTaskLogs", body, options);
     if (answer instanceof CorndogsError) {
       this.#report(answer);
-      if (!isRetryable(answer.code) && now() >= this.#pausedUntil) for (const { log } of writes) log.isRejected = true;
+      if (!isRetryable(answer.code)) for (const { log } of writes) log.isRejected = true;
       this.#isAccepted = false;
       return false;
     }
@@ -180,14 +176,10 @@ export class TaskLogs {
     return this.#isAccepted;
   }
 
-  #report({ code, message }: CorndogsError): void {
-    if (code === "unimplemented" || code === "failed_precondition") {
-      if (!this.#pausedUntil) this.#log.warn(`task logs are not captured until all nodes of the server are upgraded: ${message}`);
-      this.#pausedUntil = now() + PAUSE_MS;
-    } else if (now() >= this.#remindAt) {
-      this.#remindAt = now() + REMIND_MS;
-      this.#log.warn(`cannot send task logs; retrying: ${message}`);
-    }
+  #report({ message }: CorndogsError): void {
+    if (now() < this.#remindAt) return;
+    this.#remindAt = now() + REMIND_MS;
+    this.#log.warn(`cannot send task logs; retrying: ${message}`);
   }
 }
 

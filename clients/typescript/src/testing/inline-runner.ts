@@ -232,10 +232,6 @@ export class InlineRunner implements TaskHost {
       progress: (progress) => Object.assign(task, { progress }),
       used: (used) => Object.assign(task, { used }),
       step: registration.batch ? undefined : (operation) => limit.during(operation, () => current.perform(operation)),
-      hasRecovery: true,
-      hasOrder: true,
-      hasStrictCancel: true,
-      hasStages: true,
       isInline: true,
       now: () => current.clock.now,
     });

@@ -36,8 +36,7 @@ export class Cancellation {
 
   /** What an operation outside `uncancelable` asks of the server. */
   get onCancel(): wire.OnCancel {
-    if (this.lenient) return this.lenient.onCancel;
-    return this.#journal.context.hasStrictCancel ? "ON_CANCEL_STRICT" : "ON_CANCEL_ALWAYS";
+    return this.lenient ? this.lenient.onCancel : "ON_CANCEL_STRICT";
   }
 
   get #branchLingerMs(): number {

@@ -152,24 +152,8 @@ class TaskRunner implements Listener, Item {
     this.outcome.release = { cause, message: truncate(message, MAX_MESSAGE_BYTES) };
   }
 
-  get hasOrder(): boolean {
-    return this.#held.hasOrder;
-  }
-
-  get hasStrictCancel(): boolean {
-    return this.#held.hasStrictCancel;
-  }
-
-  get hasStages(): boolean {
-    return this.#held.hasStages;
-  }
-
-  get hasRecovery(): boolean {
-    return this.#held.hasRecovery;
-  }
-
   #perform(operation: StepOperation): Promise<wire.Answer> {
-    const progress = operation.kind === "suspend" && this.hasRecovery && this.#progress && { progress: this.#latestProgress() };
+    const progress = operation.kind === "suspend" && this.#progress && { progress: this.#latestProgress() };
     return this.#context.step(this.#held.id, this.#held.task, { ...operation, ...progress });
   }
 

@@ -73,14 +73,6 @@ export interface Listener {
   used(sums: Record<string, number>): void;
   /** Absent in a batch, whose tasks can't suspend individually. */
   step?: (operation: StepOperation) => Promise<wire.Answer>;
-  /** Whether the server has the capability `step_recovery`. */
-  readonly hasRecovery: boolean;
-  /** Whether it has `step_order`. */
-  readonly hasOrder: boolean;
-  /** Whether it has `strict_cancel`. */
-  readonly hasStrictCancel: boolean;
-  /** Whether it has `stages`. */
-  readonly hasStages: boolean;
   /** Set by `inPlace`. */
   readonly isInline?: boolean;
   /** Replaces `Date.now` for sleeps. */
@@ -218,10 +210,6 @@ export class Attempt implements CurrentAttempt {
   async run({ definition, timeLimitMs }: Registration, handler: () => unknown): Promise<unknown> {
     this.#definition = definition;
     this.#timeLimitMs = timeLimitMs;
-    if (definition.options.handlesCancel && !this.#listener.hasRecovery)
-      this.#warn("handlesCancel has no effect until all nodes are upgraded to cluster version 6");
-    else if (definition.options.handlesCancel === "strict" && !this.#listener.hasOrder)
-      this.#warn('handlesCancel: "strict" throws Canceled only once until all nodes are upgraded to cluster version 7');
     let thrown: unknown;
     try {
       const value = await this.within(handler);
@@ -252,7 +240,7 @@ export class Attempt implements CurrentAttempt {
 
   /** Returns the name of the step or wait that threw an error. */
   stepOf(error: unknown): string | undefined {
-    return this.#listener.hasRecovery ? this.#durable?.journal.errors.nameOf(error) : undefined;
+    return this.#durable?.journal.errors.nameOf(error);
   }
 
   #warn(message: string): void {
@@ -277,18 +265,15 @@ export class Attempt implements CurrentAttempt {
   }
 
   #openJournal(perform: NonNullable<Listener["step"]>): Durable {
-    const { hasRecovery, hasOrder, hasStrictCancel, isInline = false, now = Date.now } = this.#listener;
+    const { isInline = false, now = Date.now } = this.#listener;
     const rule = this.#definition?.options.handlesCancel;
     const journal = new Journal({
       task: this.task,
       perform,
-      hasRecovery,
-      hasOrder,
-      hasStrictCancel,
       isInline,
       maxPauseMs: (this.#timeLimitMs ?? Infinity) / 4,
-      handlesCancel: hasRecovery && (rule === true || rule === "strict"),
-      isStrict: hasOrder && rule === "strict",
+      handlesCancel: rule === true || rule === "strict",
+      isStrict: rule === "strict",
       fallbackMaxAttempts: this.fallback?.fallbackMaxAttempts,
       signal: this.#aborter.signal,
       stopping: this.job.stopping,
@@ -334,15 +319,10 @@ export class Attempt implements CurrentAttempt {
     this.#move.catch(() => {});
   }
 
-  /** Adapts a move to the server. Throws if it can't be sent. */
+  /** Adds the fields that end the stage. Throws if the move can't be sent. */
   #completeMove(move: wire.Move): wire.Move {
     if (this.#next.length > 0) throw new TypeError("move: cannot be combined with `next` or `gather`, which need a completion");
-    if (this.#listener.hasStages)
-      return { ...move, clearSteps: true, readSignals: { names: [...(this.#durable?.waits.readSignals ?? [])] } };
-    if (!this.#durable && !Number(this.task.stepCount)) return move;
-    throw new Error(
-      "move: the next stage would replay this task's durable steps, because the server is too old to delete them; upgrade all nodes",
-    );
+    return { ...move, clearSteps: true, readSignals: { names: [...(this.#durable?.waits.readSignals ?? [])] } };
   }
 
   /** Builds the completion after the handler has returned. Throws if the next tasks or the move are invalid. */
@@ -360,12 +340,8 @@ export class Attempt implements CurrentAttempt {
     }
     // A task whose handler has received `Canceled` ends, instead of reaching its next stage.
     if (this.#move && !this.#durable?.cancellation.wasThrown) return { move: this.#completeMove(await this.#move) };
-    const { hasRecovery } = this.#listener;
-    // Only the server knows whether the task is a child, whose result may be as large as a step's value.
-    const maxBytes = hasRecovery ? wire.MAX_VALUE_BYTES : MAX_RESULT_BYTES;
-    const outcome: wire.Complete =
-      this.task.keepResult && returned !== undefined ? await outcomeOf(definition, returned, maxBytes) : {};
-    if (hasRecovery && (this.#durable || this.task.stepCount || this.#next.length > 0))
+    const outcome: wire.Complete = this.task.keepResult && returned !== undefined ? await outcomeOf(definition, returned) : {};
+    if (this.#durable || this.task.stepCount || this.#next.length > 0)
       outcome.readSignals = { names: [...(this.#durable?.waits.readSignals ?? [])] };
     if (this.#next.length === 0) return outcome;
     const all = (await Promise.all(this.#next)).flat();
@@ -378,14 +354,15 @@ export class Attempt implements CurrentAttempt {
 }
 
 /** Encodes the result. If it can't be stored, the task is still completed. */
-async function outcomeOf({ options }: AnyDefinition, returned: unknown, maxBytes: number): Promise<wire.Outcome> {
+async function outcomeOf({ options }: AnyDefinition, returned: unknown): Promise<wire.Outcome> {
   try {
     const json = stringify(returned, "result", options.output !== undefined);
     await checkRestored(options.output, returned, json, "result");
     const bytes = Buffer.byteLength(json);
-    if (bytes <= maxBytes) return { result: toBase64(json) };
-    const forChild = maxBytes > MAX_RESULT_BYTES ? `, or ${maxBytes} for a child task` : "";
-    return { resultMissing: `the result is too large to store: ${bytes} bytes, maximum ${MAX_RESULT_BYTES}${forChild}` };
+    // Only the server knows whether the task is a child, whose result may be as large as a step's value.
+    if (bytes <= wire.MAX_VALUE_BYTES) return { result: toBase64(json) };
+    const maximum = `${MAX_RESULT_BYTES}, or ${wire.MAX_VALUE_BYTES} for a child task`;
+    return { resultMissing: `the result is too large to store: ${bytes} bytes, maximum ${maximum}` };
   } catch (error) {
     return { resultMissing: truncate(`the result cannot be encoded: ${describe(error)}`, 1024) };
   }

@@ -28,9 +28,6 @@ function isPermanent({ code, reason }: CorndogsError, { kind }: StepOperation): 
 export interface StepContext {
   task: wire.Task;
   perform(operation: StepOperation): Promise<wire.Answer>;
-  hasRecovery: boolean;
-  hasOrder: boolean;
-  hasStrictCancel: boolean;
   isInline: boolean;
   /** The longest wait for branches that may not exist. It must not exhaust the time limit. */
   maxPauseMs: number;
@@ -93,7 +90,7 @@ export class Journal {
     this.context = context;
     this.#failedAttempt = Number(failedAttempts) > 0 ? Number(attempt) - 1 : undefined;
     // The count omits open waits, which a resumed task may have.
-    if (Number(stepCount) > 0 || (context.hasRecovery && Number(attempt) > 1)) this.#exclusively(this.#load());
+    if (Number(stepCount) > 0 || Number(attempt) > 1) this.#exclusively(this.#load());
   }
 
   get isOpen(): boolean {
@@ -116,10 +113,6 @@ export class Journal {
 
   die(name: string, why: string): never {
     throw this.stop(new Dead(`step ${name}: ${why}`));
-  }
-
-  requireRecovery(name: string, feature: string): void {
-    if (!this.context.hasRecovery) this.die(name, `${feature} requires cluster version 6 (step_recovery); upgrade all nodes`);
   }
 
   throwIfHalted(): void {
@@ -206,9 +199,11 @@ export class Journal {
 
   /** Returns the stored step, which is an earlier one if the name already had a value. */
   async save(step: wire.SaveStep, isOptional = step.isMarker): Promise<wire.Step> {
-    const { name, value } = step;
-    const request = this.context.hasRecovery ? { ...step, hasDiverged: this.#hasDiverged() || undefined } : { name, value };
-    const { steps = [] } = await this.#send({ kind: "saveStep", ...request, ...this.#orderField(isOptional) }, `step ${name}`);
+    const request = { ...step, hasDiverged: this.#hasDiverged() || undefined };
+    const { steps = [] } = await this.#send(
+      { kind: "saveStep", ...request, ...this.#orderField(isOptional) },
+      `step ${step.name}`,
+    );
     if (wire.isProgress(request)) this.context.task.failedAttempts = 0;
     this.#merge(steps);
     return steps[0] as wire.Step;
@@ -250,12 +245,7 @@ export class Journal {
 
   /** Halts the journal, unless the server already has the values. */
   suspend(waits: wire.Wait[], waitForAll: boolean): void {
-    const record = (steps: wire.Step[]) => {
-      // An old server's races need the order of all values, but a backlog of messages must not load them for each message.
-      const suffices = this.context.hasOrder || (steps.length === 1 && steps[0]?.source === "message");
-      return suffices ? this.#merge(steps) : this.#load();
-    };
-    this.#exclusively(this.#sendWaits({ waits, waitForAll }).then(record));
+    this.#exclusively(this.#sendWaits({ waits, waitForAll }).then((steps) => this.#merge(steps)));
   }
 
   /** Waits until running steps are saved, since they have been paid for. Throws the reason for a halt. */
@@ -278,7 +268,7 @@ export class Journal {
   }
 
   #hasCaught(isNewWork: boolean): boolean {
-    return isNewWork && this.context.hasRecovery && this.errors.unreported.length > 0;
+    return isNewWork && this.errors.unreported.length > 0;
   }
 
   /** An error of another branch may be about to end the handler, and has then not been caught. */
@@ -287,8 +277,7 @@ export class Journal {
     if (this.isClosed || this.halt) await this.#refuse(name);
   }
 
-  #orderField(isOptional = false): { order?: wire.StepOrder } {
-    if (!this.context.hasOrder) return {};
+  #orderField(isOptional = false): { order: wire.StepOrder } {
     if (isOptional) return { order: "STEP_ORDER_OPTIONAL" };
     return { order: this.order.hasBranches ? "STEP_ORDER_CONCURRENT" : "STEP_ORDER_SEQUENTIAL" };
   }
@@ -302,13 +291,11 @@ export class Journal {
       hasCaught,
     );
     // A child may not have been submitted, and `start` would then skip it.
-    if (this.context.hasOrder) for (const { name, child } of request.waits) if (!child) this.#note(name);
+    for (const { name, child } of request.waits) if (!child) this.#note(name);
     return steps;
   }
 
   async #sendWithCaught(operation: StepOperation, name: string, hasCaught: boolean): Promise<wire.Step[]> {
-    // Otherwise, such a server would postpone the cancellation.
-    if (this.context.isStrict && !this.context.hasStrictCancel) this.errors.protect();
     const caught = hasCaught ? this.errors.unreported : [];
     if (caught.some(({ failure }) => failure))
       this.context.warn(
@@ -353,8 +340,7 @@ export class Journal {
   async #send(operation: StepOperation, subject: string): Promise<wire.Answer> {
     const answer = await this.context.perform(operation).catch((error) => {
       if (!(error instanceof CorndogsError && isPermanent(error, operation))) throw this.stop(error);
-      const reason = error.code === "unimplemented" ? "the server is too old for durable steps" : error.message;
-      throw this.stop(new Dead(`${subject}: ${reason}`));
+      throw this.stop(new Dead(`${subject}: ${error.message}`));
     });
     if (answer.suspended && operation.kind === "suspend") this.#isWaiting = true;
     if (answer.suspended) throw this.stop(new Suspended(`${subject}: the task is suspended; rethrow this error`));

@@ -44,7 +44,7 @@ export class LenientCancel {
   }
 
   get onCancel(): wire.OnCancel {
-    return this.#journal.context.hasOrder && !this.#wasThrown ? "ON_CANCEL_ALWAYS" : "ON_CANCEL_RAISE";
+    return this.#wasThrown ? "ON_CANCEL_RAISE" : "ON_CANCEL_ALWAYS";
   }
 
   get hasToldBranches(): boolean {

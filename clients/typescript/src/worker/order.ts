@@ -26,7 +26,7 @@ export function numberOf(step: wire.Step): number {
 }
 
 export class Order {
-  /** Those in progress. It stays empty without the capability `step_order`. */
+  /** Those in progress. */
   readonly operations = new Set<Operation>();
   readonly skipped = new Set<string>();
   hasBranches = false;

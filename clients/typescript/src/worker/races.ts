@@ -3,7 +3,7 @@
 import { Suspended } from "../errors.js";
 import type * as wire from "../wire.js";
 import type { Journal } from "./journal.js";
-import { decodeStep, encodeStep, unusable } from "./step-values.js";
+import { decodeStep } from "./step-values.js";
 
 /** A worker with other code has decided a race, and can continue the task. */
 export class UnknownWinner extends Suspended {
@@ -13,13 +13,12 @@ export class UnknownWinner extends Suspended {
 
 /** Returns the winner's index. One of the waits must have ended, and the caller must be inside `hold`. */
 export async function winnerOf(journal: Journal, name: string, waits: wire.Wait[]): Promise<number> {
-  if (!journal.values.has(name)) await (journal.context.hasOrder ? decide : decideForOldServer)(journal, name, waits);
+  if (!journal.values.has(name)) await decide(journal, name, waits);
   const step = journal.values.get(name) ?? journal.die(name, "an alternative has the name of an unfinished step; rename it");
   const winner = await decodeStep(journal, step, "worker");
   const index = waits.findLastIndex((wait) => wait.name === winner);
   if (index >= 0) return index;
   const why = `its winner ${winner} is not one of the alternatives`;
-  if (!journal.context.hasRecovery) unusable(journal, name, why);
   throw journal.stop(new UnknownWinner(`step ${name}: ${why}; restore that name`));
 }
 
@@ -27,19 +26,4 @@ function decide(journal: Journal, race: string, waits: wire.Wait[]): Promise<voi
   // The server needs no child here, and doesn't open a wait with this timeout.
   const brief = waits.map((wait) => (wait.child ? { name: wait.name, onCancel: wait.onCancel, timeout: -1 } : wait));
   return journal.resolve(race, { race, waits: [...new Map(brief.map((wait) => [wait.name, wait])).values()] });
-}
-
-async function decideForOldServer(journal: Journal, name: string, waits: wire.Wait[]): Promise<void> {
-  const names = new Set(waits.map((wait) => wait.name));
-  const earliest = () => {
-    const ended = [...journal.values.values()].filter((step) => names.has(step.name) && journal.isFinal(step.name));
-    return ended.find(({ source }) => source === "message") ?? ended[0];
-  };
-  const topics = waits.filter((wait) => wait.topic && !journal.isFinal(wait.name));
-  const leader = earliest();
-  if (!leader) return;
-  // Only the server knows whether the inbox has an older message.
-  if (topics.length > 0 && leader.source !== "message")
-    await journal.resolve(name, { waits: [{ name: leader.name }, ...topics] });
-  await journal.save({ name, value: await encodeStep(journal, name, earliest()?.name), isMarker: true });
 }

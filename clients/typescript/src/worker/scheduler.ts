@@ -166,7 +166,7 @@ export class Scheduler {
     const { head } = journal.order;
     if (wake(this.#waiters, met) || (head && this.#giveTurn(head))) return true;
     if (journal.isRunning) {
-      if (journal.context.hasOrder && waiters.length > 0) this.#pollIfDue();
+      if (waiters.length > 0) this.#pollIfDue();
       return false;
     }
 

@@ -79,21 +79,19 @@ export class Slots {
   }
 
   add(delivery: Delivery): void {
-    const { firstId, firstIndex, tasks, cells = this.#cells, countsFailures, isOrdered } = delivery;
-    const { hasRecovery, hasOrder, hasStrictCancel, hasStages } = delivery;
+    const { firstId, firstIndex, tasks, cells = this.#cells, isOrdered } = delivery;
     this.#received += tasks.length;
     this.#cells = cells;
     for (const [offset, task] of tasks.entries()) {
       const [id, index] = [firstId + offset, firstIndex + CELL_LENGTH * offset];
       if (!Atomics.load(cells, index)) continue;
       // A task that has failed before runs alone, so that it can't fail its neighbors again.
-      const hasFailed = Number(countsFailures ? task.failedAttempts : Number(task.attempt) - 1) > 0;
+      const hasFailed = Number(task.failedAttempts) > 0;
       const rule = hasFailed || this.#rules.length === 0 ? undefined : this.#context.handlers.lookUp(task)?.batch;
       const batch = this.#filling.get(rule) ?? this.#open(rule, isOrdered);
       this.#byTask.set(id, batch);
       this.#waiting++;
-      const held = { id, task, cells, index, hasRecovery, hasOrder, hasStrictCancel, hasStages };
-      if (batch.tasks.push(held) < (rule?.size ?? 1)) continue;
+      if (batch.tasks.push({ id, task, cells, index }) < (rule?.size ?? 1)) continue;
       this.#seal(batch);
       this.#due.add(batch);
     }

@@ -49,7 +49,7 @@ export async function decodeStep(
   // An early signal can take any name, but must not forge a step's value or skip a sleep.
   if (step.source !== expected) unusable(journal, step.name, `its value was written by a ${step.source}, not by a ${expected}`);
   const decoded = await check(schema, jsonOfStep(step), "value").catch((error) => unusable(journal, step.name, error.message));
-  return schema && expected !== "worker" && journal.context.hasRecovery ? pinDefaults(journal, step, schema, decoded) : decoded;
+  return schema && expected !== "worker" ? pinDefaults(journal, step, schema, decoded) : decoded;
 }
 
 /** The worker can't change a value that it didn't write, so it saves a copy with the defaults. */

@@ -117,7 +117,7 @@ export class Steps {
     const { running } = this;
     // An abandoned function that retries in a loop must not block the event loop.
     if (running?.timeout?.error) return nextTurn().then(() => Promise.reject(running.timeout?.error));
-    if (running || !this.#journal.context.hasOrder) return work(operation);
+    if (running) return work(operation);
     const [{ begins }, { lenient }] = [operation, this.#cancellation];
     if (begins && !this.#scope.isUncancelable && lenient?.mustRefuse(begins)) return lenient.refuse(begins, operation);
     return this.#scheduler.run(operation, work);
@@ -182,7 +182,6 @@ export class Steps {
   patched(name: string): Promise<unknown> {
     const journal = this.#journal;
     return this.#write(name, async () => {
-      journal.requireRecovery(name, "`patched`");
       journal.ask(name);
       const step =
         journal.values.get(name) ??
@@ -224,7 +223,6 @@ export class Steps {
 
   async #publish(name: string, value: unknown, fields: Partial<wire.SaveStep>): Promise<Canceled | undefined> {
     const journal = this.#journal;
-    journal.requireRecovery(name, "`publish`");
     this.reserve(name);
     if (this.#mustRun(name)) {
       const encoded = await encodeStep(journal, name, value ?? null);
@@ -245,7 +243,6 @@ export class Steps {
     if (this.#needsOriginalError(name)) this.#journal.markUsed(unrecognizedMarker(name));
     const call = { name, work, schema: options.schema, retry: undefined };
     if (options.maxAttempts === undefined && options.backoff === undefined && options.timeout === undefined) return call;
-    this.#journal.requireRecovery(name, "a step's retry policy");
     this.forbidInStep("a step with a retry policy cannot run inside a step; move it into the handler");
     warnOfBackoff(options.backoff, this.#journal.context.warn);
     try {

@@ -47,8 +47,9 @@ export class Waits {
   }
 
   async sleep(name: string, sleep: Span | Date): Promise<void> {
-    if (this.#secondsOf("sleep", sleep) > 0 || this.#journal.context.hasRecovery) await this.#one(name, { sleep });
-    else await this.#journal.hold(name, async () => this.#steps.reserve(name));
+    // An invalid duration throws in replays too, and the error names `sleep`.
+    this.#secondsOf("sleep", sleep);
+    await this.#one(name, { sleep });
   }
 
   call(name: string, child: Submission): Promise<unknown> {
@@ -65,7 +66,6 @@ export class Waits {
 
   async start(name: string, submission: Submission): Promise<Child> {
     const journal = this.#journal;
-    journal.requireRecovery(name, "`start`");
     const events: Named[] = [[name, submission]];
     this.#addChildren(events);
     const isNew = this.#cancellation.lenient?.isNewChild(name);
@@ -89,7 +89,6 @@ export class Waits {
   }
 
   async cancelChild(name: string): Promise<unknown> {
-    this.#journal.requireRecovery(name, "`cancelChild`");
     if (!this.#children.has(name) && !this.#journal.halt)
       this.#journal.die(name, "`cancelChild` needs the name of an earlier child");
     return this.#one(`${name}/cancel`, { cancelChild: name }, false);
@@ -185,21 +184,19 @@ export class Waits {
   }
 
   async #waitOf(name: string, event: Event): Promise<wire.Wait> {
-    const { hasRecovery, inherited } = this.#journal.context;
-    const timeoutOf = (until?: Span | Date) =>
-      until === undefined ? 0 : this.#secondsOf("timeout", until) || (hasRecovery ? -1 : 1);
+    const { inherited } = this.#journal.context;
+    const timeoutOf = (until?: Span | Date) => (until === undefined ? 0 : this.#secondsOf("timeout", until) || -1);
     const wait = { name, onCancel: this.#steps.onCancel() };
     if (this.#journal.isFinal(name)) return wait;
     if ("cancelChild" in event) return { name, onCancel: this.#steps.onCancel(true), cancelChild: event.cancelChild };
     if ("sleep" in event) return { ...wait, isSleep: true, timeout: timeoutOf(event.sleep) };
     if ("signal" in event) return { ...wait, timeout: timeoutOf(event.timeout) };
     if ("topic" in event) {
-      this.#journal.requireRecovery(name, "receiving a message");
       if (!event.topic || typeof event.topic !== "string") throw new TypeError("topic: must be a non-empty string");
       return { ...wait, topic: event.topic, timeout: timeoutOf(event.timeout) };
     }
     const child = { ...(await requestOf(event, inherited())), keepResult: true };
-    return { ...wait, child, hasOwnPriority: (hasRecovery && child.priority !== undefined) || undefined };
+    return { ...wait, child, hasOwnPriority: child.priority !== undefined || undefined };
   }
 
   async #valuesOf(operation: Operation, subject: string, events: Named[]): Promise<unknown[]> {
