@@ -13,8 +13,6 @@ module Corndogs
 
       # Sidekiq::Queue has the waiting tasks of a queue.
       module Queue
-        LATENCY_SAMPLE = 100
-
         def size = tasks.size
         def find_job(jid) = tasks.find(jid).first&.then { |task| Records.queued(task) }
         def clear = tasks.clear
@@ -34,16 +32,10 @@ module Corndogs
           Compatibility.check_api
           lines = Sidekiq.cluster.call("GetQueueFigures", { queue: Sidekiq.settings.server_queue(name) }).fetch("lines", [])
           line = lines.find { |each| each["state"] == "submitted" } or return 0.0
-          line.key?("longestWaitMs") ? line["longestWaitMs"].to_i / 1000.0 : sampled_latency
+          line["longestWaitMs"].to_i / 1000.0
         end
 
         private
-
-        # Servers before 0.5.0 report only the age of the oldest task, which includes the time for which it was scheduled.
-        def sampled_latency
-          oldest = tasks.each(withPayload: false, pageSize: LATENCY_SAMPLE).first(LATENCY_SAMPLE).map(&:due_at).min
-          oldest ? [Clock.wall - oldest, 0.0].max : 0.0
-        end
 
         def tasks = TaskList.new("waiting", name)
       end

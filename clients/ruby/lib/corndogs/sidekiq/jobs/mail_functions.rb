@@ -24,7 +24,7 @@ module Corndogs
 
       private
 
-      # Up to 0.5.0, a custom job's class was its function. Its mails must not escape a pause or limit with that name.
+      # A stored pause or limit may name a custom job's class as the function. Its mails must not escape that.
       def in_use?(name, queue, retry_for)
         in_use, valid_until = @lock.synchronize { @checks[[name, queue]] }
         return in_use if valid_until && Clock.now < valid_until

@@ -55,9 +55,7 @@ module Corndogs
       end
 
       def last_attempt? = @fields["maxAttempts"].to_i.between?(1, failed_attempts + 1)
-
-      # Servers before 0.5.0 report this only in the error's text.
-      def lease_expired? = @fields.fetch("isLeaseExpired") { last_error.start_with?("lease expired") }
+      def lease_expired? = @fields["isLeaseExpired"] == true
 
       # Whether this delivery follows a delay, an earlier attempt or a requeue.
       def deferred? = attempt > 1 || @fields.key?("notBefore") || @fields.key?("requeueTime") || labels.key?(IMPORTED_ERROR)

@@ -8,8 +8,6 @@ module Corndogs
       # Concurrent failures share a call.
       AFTER_FAILURE = 0.01
       EXIT_TIMEOUT = 1
-      PAUSE = 60
-      UNSUPPORTED = %w[unimplemented failed_precondition].freeze
 
       def initialize(settings)
         @keeps_all = settings.logs == :all
@@ -19,13 +17,10 @@ module Corndogs
         @accepted = true
         @lock = Mutex.new
         @wake = ConditionVariable.new
-        @due_at = @paused_until = Clock.now
+        @due_at = Clock.now
       end
 
-      # Returns nil while the server doesn't support task logs.
       def open(task)
-        return if paused?
-
         @lock.synchronize { start unless @thread&.alive? }
         LogCapture.attach
         AttemptLog.new(task)
@@ -59,12 +54,10 @@ module Corndogs
       def flush
         deadline = Clock.now + EXIT_TIMEOUT
         @lock.synchronize { @wake.signal.then { @due_at = Clock.now } }
-        sleep 0.01 until paused? || Clock.now > deadline || @lock.synchronize { @buffer.logs.empty? }
+        sleep 0.01 until Clock.now > deadline || @lock.synchronize { @buffer.logs.empty? }
       end
 
       private
-
-      def paused? = Clock.now < @paused_until
 
       def start
         @due_at = Clock.now + INTERVAL
@@ -85,10 +78,10 @@ module Corndogs
         @lock.synchronize { @wake.wait(@lock, [@due_at - Clock.now, 0].max) unless @urgent && @accepted }
         sleep AFTER_FAILURE
         logs = @lock.synchronize { due_logs }
-        return if logs.empty? || paused?
+        return if logs.empty?
 
         @accepted = false
-        @accepted = LogRound.new(logs, @lock).run { |writes| !paused? && store(writes) }
+        @accepted = LogRound.new(logs, @lock).run { |writes| store(writes) }
       end
 
       # After an error, failures wait for the next interval too.
@@ -111,16 +104,8 @@ module Corndogs
       end
 
       def report(error, logs)
-        return pause if error.is_a?(Rejected) && UNSUPPORTED.include?(error.code)
-
         logs.each { |log| log.rejected = true } unless error.is_a?(Unavailable)
         Background.warn("Cannot send task logs: #{error.message}")
-      end
-
-      def pause
-        @paused_until = Clock.now + PAUSE
-        ::Sidekiq.logger.warn("Corndogs stores no task logs until all of its nodes are upgraded") unless @warned
-        @warned = true
       end
     end
   end

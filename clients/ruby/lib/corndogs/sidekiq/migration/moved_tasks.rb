@@ -19,7 +19,7 @@ module Corndogs
 
         private
 
-        # Version 0.4.0 of the gem didn't store its prefix.
+        # Jobs stored by 0.4.0 have no prefix in their payload.
         def own?(task, queue)
           prefix = Sidekiq.settings.queue_prefix
           stored = Payload.prefix(task)

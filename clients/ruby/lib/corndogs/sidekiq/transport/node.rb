@@ -73,7 +73,7 @@ module Corndogs
         code, reason, message = response.values_at("code", "reason", "message")
         return unavailable("#{@address}: #{message}", retry_after) if TRANSIENT_CODES.include?(code) && !FULL.include?(reason)
 
-        hint = "; this gem requires Corndogs 0.4.0 or later" if reason == "unknown_field" || code == "unimplemented"
+        hint = "; this gem requires Corndogs #{VERSION} or later" if reason == "unknown_field" || code == "unimplemented"
         hint = "; in Ruby, set CORNDOGS_TOKEN_FILE, or pass `token_file` to `install`" if code == "unauthenticated"
         Rejected.new("Corndogs rejected #{name}: #{message}#{hint}", code, reason)
       end

@@ -79,11 +79,10 @@ module Corndogs
           sent_at = -Float::INFINITY
         end
         leases = response.fetch("tasks", []).map { |fields| Lease.new(Task.new(fields), sent_at) }
-        accept(leases, count, response.fetch("capabilities", []))
+        accept(leases, count)
       end
 
-      def accept(leases, requested, capabilities)
-        @leases.capabilities = capabilities if leases.any?
+      def accept(leases, requested)
         leases.each { |lease| @leases.add(lease) }
         @prefetch.claimed(leases.map(&:task), requested)
         @handover.give(leases)

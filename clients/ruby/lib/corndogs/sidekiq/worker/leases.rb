@@ -10,8 +10,6 @@ module Corndogs
       # Heartbeats are also how a job learns of its cancellation.
       MAX_INTERVAL = 5
 
-      attr_writer :capabilities
-
       def initialize(prefetch)
         @prefetch = prefetch
         @duration = Sidekiq.settings.lease
@@ -40,7 +38,7 @@ module Corndogs
 
       # Announces the shutdown, so that the running jobs are not suspected if the process is killed.
       def quiet
-        return if @stopping || !@capabilities&.include?("abandoned_handlers")
+        return if @stopping
 
         @stopping = true
         to_a.select(&:running?).each { |lease| Background.start("heartbeat") { extend_lease(lease) } }
@@ -100,7 +98,7 @@ module Corndogs
       def heartbeat(lease)
         return if extend_lease(lease)
 
-        Losses.explain(lease, @capabilities.to_a) unless lease.stopped? || lease.revoked?
+        Losses.explain(lease) unless lease.stopped? || lease.revoked?
         warn_abandoned(lease) if lease.abandoned?
         sleep @interval
       end

@@ -7,7 +7,7 @@ module Corndogs
       TIME_LIMIT_EXCEEDED = "the attempt exceeded its queue's time limit"
 
       # Only an operator's action or the queue's time limit interrupts a job. After an expiry, its completion may still count.
-      def self.explain(lease, capabilities)
+      def self.explain(lease)
         found = Sidekiq.cluster.call("GetTask", { uuid: lease.task.uuid })
         task = Task.new(found.fetch("task", {}))
         if found["status"] == "canceled" || task.requeued_at > lease.task.requeued_at
@@ -15,8 +15,6 @@ module Corndogs
           lease.revoke
         elsif (limit = task.exceeded_time_limit(lease.task.attempt))
           time_out(lease, "#{TIME_LIMIT_EXCEEDED} of #{limit}s")
-        elsif !capabilities.include?("overruns") && (error = time_limit_error(lease.task))
-          time_out(lease, error)
         else
           Background.warn("Job #{lease.task.jid} has lost its lease, and may also run elsewhere")
         end
@@ -42,14 +40,7 @@ module Corndogs
         context = { context: "Job exceeded its queue's time limit", job: Payload.decode(lease.task) }
         ::Sidekiq.default_configuration.handle_exception(lease.overrun, context)
       end
-
-      # Servers before 0.7.0 report the limit only in this text. The task's last error may belong to another attempt.
-      def self.time_limit_error(task)
-        transitions = Sidekiq.cluster.call("GetTaskHistory", { uuid: task.uuid }).fetch("transitions", [])
-        errors = transitions.filter_map { |each| each["error"] if each["attempt"].to_i == task.attempt }
-        errors.find { |error| error.start_with?(TIME_LIMIT_EXCEEDED) }
-      end
-      private_class_method :time_out, :time_limit_error
+      private_class_method :time_out
     end
   end
 end
