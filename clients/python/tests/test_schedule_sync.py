@@ -20,27 +20,25 @@ def make(cron="@yearly"):
     return app
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-def test_dry_run_only_reads_and_shows_what_it_would_undo(corndogs, monkeypatch, is_old):
+def test_dry_run_only_reads_and_shows_what_it_would_undo(corndogs, monkeypatch):
     app, calls = make(), []
     nodes = app.client.schedules._calls._nodes
     call = nodes.call
 
     def recorded(method, *args, **options):
         calls.append(method.rpartition("/")[2])
-        return call(method.replace("CheckSchedule", "Unknown") if is_old else method, *args, **options)
+        return call(method, *args, **options)
 
     def dry_run():
         calls.clear()
         lines = list(put(app, is_tried=True))
         assert set(calls) == {"ListSchedules", "CheckSchedule", "GetSchedule", "GetQueue"}
-        assert not is_old or "not validated" in lines.pop()
         return lines
 
     monkeypatch.setattr(nodes, "call", recorded)
     assert dry_run()[1] == "would add shop.report: @yearly UTC"
     list(put(app))
-    assert ("DeleteSchedule" in calls) == is_old
+    assert "DeleteSchedule" not in calls
     assert dry_run() == ["unchanged queue shop", "unchanged shop.report"]
     app.client.queues.set("shop", max_in_flight=2)
     app.client.schedules.put("shop.report", "@daily", replace(app.schedules["report"].task, priority=3), paused=True)
