@@ -9,7 +9,7 @@ use crate::proto;
 /// and the server enforces it. The default starts at one second and doubles each time, up to one hour.
 ///
 /// If neither the submit nor its queue sets `max_attempts`, a backoff without a cap gets a cap of one hour or `initial`,
-/// whichever is longer. That requires cluster version 8.
+/// whichever is longer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use = "pass it to `Submit::retry_backoff`"]
 pub struct RetryBackoff {

@@ -130,21 +130,6 @@ pub struct Limits {
     pub uncounted: Vec<proto::UncountedClaims>,
 }
 
-/// Returns a setting that an older server ignored.
-fn ignored_setting(requested: &proto::Limit, stored: &proto::Limit) -> Option<&'static str> {
-    let has_tiers = requested.tiers.values().any(|amount| *amount >= 0);
-    [
-        ("smooth", requested.smooth() && !stored.smooth()),
-        (
-            "count_from_end",
-            requested.count_from_end() && !stored.count_from_end() && stored.unit.is_empty(),
-        ),
-        ("tiers", has_tiers && stored.tiers.is_empty()),
-    ]
-    .into_iter()
-    .find_map(|(name, is_ignored)| is_ignored.then_some(name))
-}
-
 impl Client {
     /// Creates a limit, or changes the specified properties of the existing limit with the same name. Its keys, unit
     /// and period can't change.
@@ -153,19 +138,10 @@ impl Client {
     /// The errors of any [`Client`] call.
     pub async fn set_limit(&self, limit: Limit) -> Result<(), Error> {
         let request = SetLimitRequest {
-            limit: Some(limit.limit.clone()),
+            limit: Some(limit.limit),
             ..Default::default()
         };
-        let stored = self.write(request, NodeClient::set_limit).await?.limits;
-        match stored
-            .first()
-            .and_then(|stored| ignored_setting(&limit.limit, stored))
-        {
-            Some(name) => Err(Error::Invalid(format!(
-                "the server is too old to support {name}; the limit's other settings were applied"
-            ))),
-            None => Ok(()),
-        }
+        self.write(request, NodeClient::set_limit).await.map(drop)
     }
 
     /// Removes the limit with this name, if it exists. Its tasks are unblocked immediately.
@@ -203,17 +179,16 @@ impl Client {
     /// # Errors
     /// [`Error::Invalid`] if there is no such limit; the errors of any [`Client`] call.
     pub async fn limit_use(&self, name: &str, key: &str) -> Result<LimitUse, Error> {
-        // An older server ignores `key`, and returns only keys that are in use.
         let request = GetLimitsRequest {
             name: name.to_owned(),
             key: key.to_owned(),
-            find: key.to_owned(),
             max_keys: 1000,
             ..Default::default()
         };
         let response = self.read(request, NodeClient::get_limits).await?;
         let limit = response.limits.iter().find(|limit| limit.name == name);
         let limit = limit.ok_or_else(|| Error::Invalid(format!("limit {name:?} not found")))?;
+        // The empty key is returned only while it is in use.
         let found = response.uses.into_iter().find(|usage| usage.key == key);
         Ok(found.unwrap_or_else(|| LimitUse {
             limit: name.to_owned(),

@@ -38,7 +38,6 @@ mod failure;
 mod gateway;
 mod json;
 mod keyed_limits;
-mod legacy;
 mod logging;
 mod options;
 mod outbox;

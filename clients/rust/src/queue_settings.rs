@@ -67,7 +67,7 @@ impl QueueChange {
     }
 
     /// Allows at most `amount` claims in any period of `per`, rounded up to whole seconds. This replaces the queue's
-    /// rate limit, including [`Self::max_claims_per_s`]; an amount of -1 removes it. Requires cluster version 6.
+    /// rate limit, including [`Self::max_claims_per_s`]; an amount of -1 removes it.
     pub fn rate_limit(mut self, amount: i64, per: Duration) -> Self {
         let per = to_s(per);
         self.request.rate_limit = Some(RateLimit { amount, per });
@@ -123,20 +123,19 @@ impl QueueChange {
     }
 
     /// How long finished tasks keep their payloads and step values. `None` keeps none, and zero selects the server's
-    /// default. Requires cluster version 6.
+    /// default.
     pub fn payload_retention(mut self, time: Option<Duration>) -> Self {
         self.request.payload_retention = Some(time.map_or(-1, seconds));
         self
     }
 
     /// The maximum size of the queue's unfinished and dead tasks, with their steps and messages; -1 means unlimited.
-    /// Requires cluster version 7.
     pub fn max_bytes(mut self, bytes: i64) -> Self {
         self.request.max_bytes = Some(bytes);
         self
     }
 
-    /// How long dead tasks are kept before they are purged; `None` means indefinitely. Requires cluster version 7.
+    /// How long dead tasks are kept before they are purged; `None` means indefinitely.
     pub fn dead_retention(mut self, time: impl Into<Option<Duration>>) -> Self {
         self.request.dead_retention = Some(time.into().map_or(-1, seconds));
         self
@@ -149,21 +148,21 @@ impl QueueChange {
     }
 
     /// Whether retries and scheduled tasks join the queue when they become due, instead of keeping the position of their
-    /// submit. Requires cluster version 8.
+    /// submit.
     pub fn due_order(mut self, is_enabled: bool) -> Self {
         self.request.due_order = Some(is_enabled);
         self
     }
 
     /// How long tasks may wait before a notification is sent. Zero selects the server's default, and `None` accepts any
-    /// wait. Requires cluster version 8.
+    /// wait.
     pub fn acceptable_wait(mut self, wait: Option<Duration>) -> Self {
         self.request.acceptable_wait = Some(wait.map_or(-1, seconds));
         self
     }
 
     /// How long an attempt may run before the server fails it, even if its worker has a longer limit; zero means
-    /// unlimited. Requires cluster version 9.
+    /// unlimited.
     pub fn time_limit(mut self, time: Duration) -> Self {
         self.request.time_limit = Some(seconds(time));
         self
@@ -206,46 +205,6 @@ fn seconds(time: Duration) -> i64 {
     if time.is_zero() { 0 } else { to_s(time) }
 }
 
-/// Returns a setting that an older server ignored. If that went unnoticed, tasks would run unordered, or a pause would
-/// never end.
-fn ignored_setting(asked: &SetQueueRequest, settings: &QueueSettings) -> Option<&'static str> {
-    let has_order = asked.order_by.iter().any(|key| !key.is_empty());
-    let is_ignored = |limit: RateLimit| match limit.amount {
-        ..=0 => settings.max_claims_per_s > asked.max_claims_per_s().max(0),
-        _ => settings.rate_limit.is_none(),
-    };
-    [
-        ("rate_limit", asked.rate_limit.is_some_and(is_ignored)),
-        ("fair", asked.fair == Some(true) && !settings.fair),
-        (
-            "max_waiting_per_group",
-            asked.max_waiting_per_group() > settings.max_waiting_per_group,
-        ),
-        (
-            "payload_retention",
-            asked.payload_retention() > 0 && settings.payload_retention == 0,
-        ),
-        ("max_bytes", asked.max_bytes() > settings.max_bytes),
-        (
-            "dead_retention",
-            asked.dead_retention() > settings.dead_retention,
-        ),
-        ("due_order", asked.due_order() && !settings.due_order),
-        (
-            "acceptable_wait",
-            asked.acceptable_wait() != 0 && settings.acceptable_wait == 0,
-        ),
-        ("time_limit", asked.time_limit() > settings.time_limit),
-        ("order_by", has_order && settings.order_by.is_empty()),
-        (
-            "pause_for",
-            asked.pause_for > 0 && settings.paused_until == 0,
-        ),
-    ]
-    .into_iter()
-    .find_map(|(name, is_dropped)| is_dropped.then_some(name))
-}
-
 impl Client {
     /// Returns a queue's settings. Those that are not set are 0 or empty.
     ///
@@ -265,44 +224,7 @@ impl Client {
     /// # Errors
     /// The errors of any [`Client`] call.
     pub async fn set_queue(&self, change: QueueChange) -> Result<QueueSettings, Error> {
-        let asked = change.request.clone();
         let answer = self.write(change.request, NodeClient::set_queue).await?;
-        let settings = answer.settings.unwrap_or_default();
-        match ignored_setting(&asked, &settings) {
-            Some(name) => Err(Error::Invalid(format!(
-                "the server is too old to support {name}; the other settings of queue {} were applied",
-                asked.queue
-            ))),
-            None => Ok(settings),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_an_earlier_server_drops_is_no_success() {
-        let asked = QueueChange::of("mail").pause(Some(Duration::from_secs(60)), "");
-        let mut settings = QueueSettings::default();
-        assert_eq!(
-            ignored_setting(&asked.request, &settings),
-            Some("pause_for")
-        );
-        settings.paused_until = 1;
-        assert_eq!(ignored_setting(&asked.request, &settings), None);
-        let asked = asked.order_by(["account"]).fair(true).request;
-        assert_eq!(ignored_setting(&asked, &settings), Some("fair"));
-        settings.fair = true;
-        assert_eq!(ignored_setting(&asked, &settings), Some("order_by"));
-        let asked = QueueChange::of("mail")
-            .rate_limit(5, Duration::from_secs(2))
-            .request;
-        assert_eq!(ignored_setting(&asked, &settings), Some("rate_limit"));
-        let asked = QueueChange::of("mail")
-            .time_limit(Duration::from_secs(60))
-            .request;
-        assert_eq!(ignored_setting(&asked, &settings), Some("time_limit"));
+        Ok(answer.settings.unwrap_or_default())
     }
 }

@@ -2,10 +2,10 @@
 
 use tonic::{Code, Status};
 
+use crate::Error;
 use crate::error::reason_header;
-use crate::{Error, legacy};
 
-/// Some variants of [`Error`] hold only a string. It ends with the reason, unless the message implies it.
+/// Some variants of [`Error`] hold only a string. It ends with the reason, unless the variant implies it.
 const REASON_SEPARATOR: &str = "; reason: ";
 
 impl Error {
@@ -25,7 +25,7 @@ impl Error {
             _ => return None,
         };
         let appended = text.rsplit_once(REASON_SEPARATOR);
-        Some(appended.map_or_else(|| legacy::reason(code, text), |(_, reason)| reason))
+        Some(appended.map_or(default_reason(code), |(_, reason)| reason))
     }
 
     /// Whether a worker should keep its lease, and send the same operation again later.
@@ -54,20 +54,37 @@ impl Error {
     }
 }
 
-/// Converts the error of a call that needs no lease, and that older servers lack.
+/// Converts the error of a call that needs no lease.
 pub(crate) fn explain(error: Error) -> Error {
     match error {
         // The sender holds no lease, so another precondition has failed.
         Error::LeaseLost(why) => Error::Invalid(why),
-        error if error.reason() == Some("unimplemented") => {
-            Error::Invalid("this call requires cluster version 6".into())
-        }
         error => error,
     }
 }
 
 fn reason_of(status: &Status) -> &str {
-    reason_header(status).unwrap_or_else(|| legacy::reason(status.code(), status.message()))
+    reason_header(status).unwrap_or(default_reason(status.code()))
+}
+
+/// The reason of an error that names none, such as one of a proxy or of the transport.
+const fn default_reason(code: Code) -> &'static str {
+    match code {
+        Code::FailedPrecondition => "failed_precondition",
+        Code::ResourceExhausted => "resource_exhausted",
+        Code::AlreadyExists => "already_exists",
+        Code::OutOfRange => "message_too_large",
+        Code::InvalidArgument => "invalid_argument",
+        Code::NotFound => "not_found",
+        Code::Unauthenticated => "unauthenticated",
+        Code::PermissionDenied => "permission_denied",
+        Code::Unimplemented => "unimplemented",
+        Code::Unavailable => "unavailable",
+        Code::DeadlineExceeded => "deadline_exceeded",
+        Code::Cancelled => "cancelled",
+        Code::Internal => "internal",
+        _ => "unknown",
+    }
 }
 
 impl From<Status> for Error {
@@ -100,7 +117,7 @@ mod tests {
     fn the_servers_reason_takes_precedence_over_its_message() {
         let full = "queue \"a\" is full: max_waiting is 1";
         for (message, sent, expected) in [
-            (full, "", "queue_full"),
+            (full, "", "resource_exhausted"),
             (full, "new_reason", "new_reason"),
             ("reworded", "queue_full", "queue_full"),
             ("a name; reason: queue_full", "", "resource_exhausted"),
@@ -108,7 +125,11 @@ mod tests {
             let error = Error::from(rejection(Code::ResourceExhausted, message, sent));
             assert_eq!(error.reason(), Some(expected));
         }
-        let error = Error::from(rejection(Code::ResourceExhausted, full, "queue_full"));
+        let error = Error::from(rejection(
+            Code::ResourceExhausted,
+            full,
+            "resource_exhausted",
+        ));
         assert!(matches!(error, Error::Exhausted(text) if text == full));
     }
 }

@@ -25,8 +25,6 @@ const MAX_SUBMITS: usize = 100;
 const MAX_MESSAGE_BYTES: usize = 256 << 10;
 /// A larger submit is sent alone.
 const MAX_SUBMIT_BYTES: usize = 64 << 10;
-/// How long submits are sent alone after a node has rejected `SubmitEach` as unknown.
-const SHARE_AGAIN_AFTER: Duration = Duration::from_secs(300);
 
 /// The submits of a client and its clones.
 pub struct SharedSubmits {
@@ -41,7 +39,6 @@ struct Queue {
     bytes: usize,
     /// Identifies the message that the waiting submits will share.
     message: u64,
-    alone_until: Option<Instant>,
 }
 
 struct Waiting {
@@ -157,8 +154,7 @@ impl SharedSubmits {
             self.flush(queue);
             queue = self.lock();
         }
-        let is_unsupported = queue.alone_until.is_some_and(|end| Instant::now() < end);
-        if queue.in_flight < MAX_IN_FLIGHT || is_unsupported {
+        if queue.in_flight < MAX_IN_FLIGHT {
             return Err(self.begin_message(&mut queue));
         }
         let submit = KeyedSubmit {
@@ -219,12 +215,8 @@ impl SharedSubmits {
         let (submits, replies): (Vec<_>, Vec<_>) = parts.unzip();
         let node = self.nodes.preferred();
         let response = self.try_message(node, submits).await;
-        match &response {
-            Ok(_) => self.nodes.record_success(node),
-            Err(status) if status.code() == Code::Unimplemented => {
-                self.lock().alone_until = Some(Instant::now() + SHARE_AGAIN_AFTER);
-            }
-            Err(_) => {}
+        if response.is_ok() {
+            self.nodes.record_success(node);
         }
         drop(in_flight);
         let mut results = response.map(Vec::into_iter);

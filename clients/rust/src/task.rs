@@ -21,7 +21,7 @@ pub struct Task {
     /// Its state.
     pub state: String,
     /// The state in which it waits for its workers, or from which it was last claimed if it is running, dead or
-    /// finished. Empty if the server is older than 0.7.0.
+    /// finished.
     pub stage: String,
     /// The state that the next claim or timeout puts it in.
     pub auto_target_state: String,
@@ -51,7 +51,7 @@ pub struct Task {
     pub claim_timeout: Option<Duration>,
     /// How many attempts may fail or time out before the task is dead; 0 means unlimited.
     pub max_attempts: i64,
-    /// The number of attempts that count towards `max_attempts`; always 0 if the server is too old to report it.
+    /// The number of attempts that count towards `max_attempts`.
     pub failed_attempts: i64,
     /// The number of values that durable steps have stored.
     pub step_count: i64,
@@ -224,7 +224,7 @@ impl From<Progress> for proto::Progress {
 
 impl Task {
     /// One of `scheduled`, `blocked`, `waiting`, `running`, `retrying`, `suspended`, `dead`, `completed`, `canceled` and
-    /// `expired`. `None` unless the task was looked up or listed, or if the server is too old to report it.
+    /// `expired`. `None` unless the task was looked up or listed.
     #[must_use]
     pub fn status(&self) -> Option<&str> {
         match &self.origin {

@@ -126,12 +126,11 @@ impl TaskList {
     /// Returns from 1 to 1,000 tasks, or `None` at the end of the list.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the server is too old for the filter or order; the errors of any [`Client`] call.
+    /// The errors of any [`Client`] call.
     pub async fn next_page(&mut self) -> Result<Option<Vec<Task>>, Error> {
         while !self.has_ended {
             let request = self.request.clone();
             let page = self.client.read(request, NodeClient::list_tasks).await?;
-            check_capabilities(&self.request, &page.capabilities)?;
             self.has_ended = page.next_page_token.is_empty();
             self.request.page_token = page.next_page_token;
             if !page.tasks.is_empty() {
@@ -146,22 +145,6 @@ impl TaskList {
     }
 }
 
-/// An older server ignores the conditions that it doesn't know, and so selects too many tasks.
-fn check_capabilities(request: &ListTasksRequest, capabilities: &[String]) -> Result<(), Error> {
-    let lacks = |name: &str| !capabilities.iter().any(|other| other == name);
-    let filter = request.filter.as_ref();
-    let needs_statuses = !request.order.is_empty()
-        || filter
-            .is_some_and(|filter| !filter.statuses.is_empty() || !filter.unique_key.is_empty());
-    if needs_statuses && lacks("task_statuses") {
-        return Err(too_old("statuses, unique keys and orders in lists"));
-    }
-    if filter.is_some_and(|filter| !filter.stage.is_empty()) && lacks("stages") {
-        return Err(too_old("filters by stage"));
-    }
-    Ok(())
-}
-
 #[derive(Clone, Copy)]
 enum Change {
     Cancel,
@@ -172,19 +155,14 @@ impl Client {
     /// Returns the live task with this unique key, or else the one that finished last.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the server is too old; the errors of any [`Client`] call.
+    /// The errors of any [`Client`] call.
     pub async fn get_by_key(&self, queue: &str, key: &str) -> Result<Option<Task>, Error> {
         let request = GetTaskRequest {
             queue: queue.to_owned(),
             unique_key: key.to_owned(),
             ..Default::default()
         };
-        match self.look_up(request).await {
-            Err(Error::Invalid(why)) if !key.is_empty() && why.starts_with("uuid") => {
-                Err(too_old("lookups by unique key"))
-            }
-            found => found,
-        }
+        self.look_up(request).await
     }
 
     /// Lists the matching tasks, with their payloads.
@@ -236,7 +214,9 @@ impl Client {
         let page = self.read(request, NodeClient::list_tasks).await?;
         match page.capabilities.iter().any(|name| name == "strict_bulk") {
             true => Ok(()),
-            false => Err(too_old("bulk changes")),
+            false => Err(Error::Invalid(
+                "the server is too old to support bulk changes; upgrade all nodes".into(),
+            )),
         }
     }
 
@@ -303,27 +283,5 @@ impl Client {
         let proto::SubmitTaskResponse { task, existing, .. } = response.map_err(explain)?;
         let task = submitted_task(task.ok_or(Error::NotFound)?)?;
         Ok(Task { existing, ..task })
-    }
-}
-
-fn too_old(feature: &str) -> Error {
-    Error::Invalid(format!(
-        "the server is too old to support {feature}; upgrade all nodes"
-    ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn filter_by_stage_requires_the_capability() {
-        let request = ListTasksRequest {
-            filter: Some(TaskFilter::of("orders").stage("paid").message),
-            ..Default::default()
-        };
-        let rejected = check_capabilities(&request, &["task_statuses".into()]);
-        assert!(matches!(rejected, Err(Error::Invalid(why)) if why.contains("stage")));
-        assert!(check_capabilities(&request, &["stages".into()]).is_ok());
     }
 }

@@ -71,7 +71,7 @@ impl Update {
     }
 
     /// Deletes the task's durable steps when it moves, so that the next handler doesn't replay them.
-    /// Unread signals and messages stay. Servers up to 0.6.0 keep the steps.
+    /// Unread signals and messages stay.
     pub fn clear_steps(mut self) -> Self {
         self.clears_steps = Some(true);
         self

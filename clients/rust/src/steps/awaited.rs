@@ -73,16 +73,10 @@ impl Awaited {
         let wait = &mut self.wait;
         journal.ask(&wait.name)?;
         journal.check_outside_step(&wait.name)?;
-        if journal.has_recovery() {
-            wait.on_cancel = journal
-                .on_cancel(is_uncancelable || !wait.cancel_child.is_empty())
-                .into();
-            wait.has_own_priority = self.child.as_ref().is_some_and(|child| child.has_priority);
-        } else if wait.topic.is_empty() && wait.cancel_child.is_empty() {
-            wait.timeout = wait.timeout.abs();
-        } else {
-            journal.require_recovery(&wait.name)?;
-        }
+        wait.on_cancel = journal
+            .on_cancel(is_uncancelable || !wait.cancel_child.is_empty())
+            .into();
+        wait.has_own_priority = self.child.as_ref().is_some_and(|child| child.has_priority);
         let child = self.child.map(Submit::into_request).transpose();
         let child = child.map_err(|error| journal.fatal(&self.wait.name, error))?;
         Ok(Wait { child, ..self.wait })

@@ -89,13 +89,9 @@ impl Ledger {
             || marker.is_some_and(|marker| marker.source == Source::WORKER)
     }
 
-    pub fn load(&mut self, all: GetStepsResponse, has_order: bool) {
+    pub fn load(&mut self, all: GetStepsResponse) {
         self.open_waits = all.waits.into_iter().map(|wait| wait.name).collect();
-        for (at, mut step) in (0..).zip(all.steps) {
-            // Released servers don't number the values.
-            if !has_order {
-                step.number = step.number.max(at);
-            }
+        for step in all.steps {
             self.record(step);
         }
         self.order.advance(self.order.next_number());

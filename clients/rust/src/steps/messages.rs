@@ -94,7 +94,7 @@ pub struct Receipt {
 }
 
 impl Client {
-    /// Appends a message to a live task's inbox. Requires cluster version 6.
+    /// Appends a message to a live task's inbox.
     ///
     /// # Errors
     /// [`Error::NotFound`] if no such task is live; [`Error::Exhausted`] if its inbox is full; the errors of any

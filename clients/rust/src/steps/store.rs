@@ -16,12 +16,6 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send +
 
 /// The values of one task, as one of its attempts accesses them. The store adds the lease to each request.
 pub trait Store: Send + Sync {
-    /// Whether the server has the capability `step_recovery`.
-    fn has_recovery(&self) -> bool;
-    /// Whether it has `step_order`.
-    fn has_order(&self) -> bool;
-    /// Whether it has `strict_cancel`.
-    fn has_strict_cancel(&self) -> bool;
     /// How long a cancellation waits for branches that are between two operations.
     fn linger(&self) -> Duration;
     /// The longest wait for branches that may not exist. It must not exhaust the time limit.

@@ -1,7 +1,7 @@
 //! The logs that a worker holds: those of running handlers, and those with unsent pages.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
@@ -101,8 +101,6 @@ impl SharedLog {
 #[derive(Default)]
 pub struct Attempts {
     pub mode: TaskLogs,
-    /// Set while the server doesn't support logs.
-    pub is_paused: AtomicBool,
     pub has_failure: Notify,
     opened: AtomicUsize,
     /// Oldest first.
@@ -122,7 +120,7 @@ impl Attempts {
     }
 
     pub fn open(&self, task: &Task) -> Option<SharedLog> {
-        if self.mode == TaskLogs::Off || self.is_paused.load(Ordering::Relaxed) {
+        if self.mode == TaskLogs::Off {
             return None;
         }
         let opened = self.opened.fetch_add(1, Ordering::Relaxed);

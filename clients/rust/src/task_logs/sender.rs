@@ -1,7 +1,6 @@
 //! Sends changed pages in the background, on connections of its own, so that no outcome waits for them.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -18,8 +17,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest time between two rounds, in which further failures accumulate.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
 const DEADLINE: Duration = Duration::from_secs(5);
-/// How long capture pauses if the server doesn't support logs.
-const PAUSE: Duration = Duration::from_secs(60);
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs until shortly after `exiting` is cancelled. Calls go to the node that the worker's client prefers.
@@ -37,9 +34,7 @@ pub async fn send_logs(attempts: Arc<Attempts>, worker: Client, exiting: Cancell
         client,
     };
     exiting.run_until_cancelled(sender.run()).await;
-    if !sender.attempts.is_paused.load(Ordering::Relaxed) {
-        _ = timeout(EXIT_TIMEOUT, sender.send_round(true)).await;
-    }
+    _ = timeout(EXIT_TIMEOUT, sender.send_round(true)).await;
 }
 
 struct Sender {
@@ -59,11 +54,9 @@ impl Sender {
             }
             let delay = match self.send_round(is_due).await {
                 true => MIN_INTERVAL,
-                false if self.attempts.is_paused.load(Ordering::Relaxed) => PAUSE,
                 false => INTERVAL,
             };
             sleep(delay).await;
-            self.attempts.is_paused.store(false, Ordering::Relaxed);
         }
     }
 
@@ -93,23 +86,15 @@ impl Sender {
     }
 
     fn handle_error(&self, status: &Status) -> CallError {
-        let (error, warning) = match status.code() {
-            Code::Unimplemented | Code::FailedPrecondition => {
-                self.attempts.is_paused.store(true, Ordering::Relaxed);
-                let warning = "task logs are not stored until the server is upgraded";
-                (CallError::Unsupported, warning.to_owned())
-            }
-            Code::Unauthenticated if self.client.nodes.reload_token() => {
-                return CallError::Unavailable;
-            }
+        match status.code() {
+            Code::Unauthenticated if self.client.nodes.reload_token() => CallError::Unavailable,
             // The worker reports outages.
-            _ if is_retryable(status) => return CallError::Unavailable,
-            code => (
-                CallError::Rejected,
-                format!("cannot send task logs: {code:?}"),
-            ),
-        };
-        self.client.nodes.warn_once(&[warning]);
-        error
+            _ if is_retryable(status) => CallError::Unavailable,
+            code => {
+                let warning = format!("cannot send task logs: {code:?}");
+                self.client.nodes.warn_once(&[warning]);
+                CallError::Rejected
+            }
+        }
     }
 }

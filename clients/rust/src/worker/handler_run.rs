@@ -59,10 +59,10 @@ impl HandlerRun {
     }
 
     /// Whether a later attempt of the task has to wait for this one.
-    pub fn blocks_retry(&self, may_skip_hung: bool) -> bool {
+    pub fn blocks_retry(&self) -> bool {
         let is_set = |flag: &AtomicBool| flag.load(Ordering::Relaxed);
         // A result after the time limit is discarded, so it is not worth waiting for.
-        let is_hung = may_skip_hung && is_set(&self.has_timed_out) && is_set(&self.is_abandoned);
+        let is_hung = is_set(&self.has_timed_out) && is_set(&self.is_abandoned);
         self.began.get().is_some()
             && !is_hung
             && !is_set(&self.is_suspending)

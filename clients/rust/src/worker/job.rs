@@ -67,7 +67,7 @@ impl Job {
     }
 
     /// The server's count of failures, which a saved step resets.
-    pub(super) fn failures(&self) -> i64 {
+    fn failures(&self) -> i64 {
         match self.journal.has_progress() {
             true => 0,
             false => self.task.failed_attempts,
@@ -135,8 +135,7 @@ pub enum Outcome {
     /// not count as a failed attempt, but the work is repeated.
     Next(Submit),
     /// Completes the task, and submits many tasks in the same atomic step (fan-out), up to 1,000 tasks and 4 MiB in
-    /// total. As with [`Outcome::Next`], the worker keeps the lease while one of their queues is full. All nodes of the
-    /// cluster must support this.
+    /// total. As with [`Outcome::Next`], the worker keeps the lease while one of their queues is full.
     Gather {
         /// The tasks to submit. Their results are stored if a join waits for them.
         parts: Vec<Submit>,

@@ -121,7 +121,7 @@ impl Worker {
     }
 
     /// Also claims from these queues, and serves all queues in proportion to their weights, from 1 (the default) to
-    /// 1,000. Priorities then apply only within a queue. Before cluster version 6, weights are ignored with a warning.
+    /// 1,000. Priorities then apply only within a queue.
     pub fn queue_weights<Q: Into<String>>(
         mut self,
         weights: impl IntoIterator<Item = (Q, u32)>,

@@ -91,13 +91,13 @@ impl Slots {
             held.confirm_lease().await;
         }
 
-        let linger = match session.has("ordered_queues") {
+        let linger = match session.has_ordered_queues() {
             true => settings.linger.min(MAX_ORDERED_LINGER),
             false => settings.linger,
         };
         let waiting = Waiting {
             task: held.clone(),
-            is_alone: settings.batch_size == 1 || session.has_failed(held.job.task()).await,
+            is_alone: settings.batch_size == 1 || held.job.task().failed_attempts > 0,
             due: Instant::now() + linger,
             slot_deadline: arrival.slot_deadline,
         };

@@ -75,18 +75,6 @@ impl ServerStore {
 }
 
 impl Store for ServerStore {
-    fn has_recovery(&self) -> bool {
-        self.session.has("step_recovery")
-    }
-
-    fn has_order(&self) -> bool {
-        self.session.has("step_order")
-    }
-
-    fn has_strict_cancel(&self) -> bool {
-        self.session.has("strict_cancel")
-    }
-
     fn linger(&self) -> Duration {
         Duration::from_secs(1).min(self.max_pause())
     }
@@ -118,9 +106,7 @@ impl Store for ServerStore {
         (request.uuid, request.attempt) = self.lease();
         request.handler = self.run.report(HandlerState::Ended);
         request.used = self.used.totals();
-        if self.has_recovery() {
-            request.progress = self.progress.borrow().clone().map(Into::into);
-        }
+        request.progress = self.progress.borrow().clone().map(Into::into);
         Box::pin(async move {
             let bytes = request.encoded_len();
             if bytes > MAX_REQUEST_BYTES {

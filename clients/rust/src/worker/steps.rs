@@ -42,7 +42,7 @@ impl Job {
 
     /// Declares that this handler handles cancellation; call it before the first step. Once the task is canceled, only
     /// [`Self::uncancelable`] starts operations. Every other new step, wait, child, publish or reply returns
-    /// [`Error::Canceled`], in every branch and replay. Requires cluster version 7.
+    /// [`Error::Canceled`], in every branch and replay.
     pub fn handle_cancel_strictly(&self) {
         self.journal.handle_cancel_strictly();
     }
@@ -108,9 +108,6 @@ impl Job {
     /// # Errors
     /// [`Error::Suspended`] until the sleep has ended. Otherwise as [`Self::step`].
     pub async fn sleep(&self, name: &str, duration: Duration) -> Result<(), Error> {
-        if duration.is_zero() && !self.journal.has_recovery() {
-            return self.journal.reserve(name);
-        }
         self.wait_for(Awaited::sleep(name, duration)).await
     }
 
@@ -166,7 +163,6 @@ impl Job {
     /// As [`Self::step`].
     pub async fn start(&self, name: &str, child: Submit) -> Result<Awaited, Error> {
         let child = Awaited::child(name, child);
-        self.journal.require_recovery(name)?;
         self.admit(name, self.journal.knows(name)).await?;
         self.journal.reserve(&format!("{name}/start"))?;
         let wait = self.to_wait(child.clone())?;
@@ -259,7 +255,6 @@ impl Job {
     /// # Errors
     /// As [`Self::step`].
     pub async fn publish<T: Serialize + ?Sized>(&self, name: &str, value: &T) -> Result<(), Error> {
-        self.journal.require_recovery(name)?;
         self.journal.reserve(name)?;
         let mut request = self.to_request(name, value)?;
         request.is_published = true;
@@ -271,7 +266,6 @@ impl Job {
     /// # Errors
     /// As [`Self::step`].
     pub async fn patched(&self, name: &str) -> Result<bool, Error> {
-        self.journal.require_recovery(name)?;
         self.journal.ask(name)?;
         let request = || SaveStepRequest {
             value: (!self.journal.is_replaying()).to_string().into(),

@@ -7,7 +7,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use super::{Journal, State, current_step};
-use crate::proto::{CaughtError, OnCancel, Step, Wait};
+use crate::proto::{OnCancel, Step, Wait};
 use crate::steps::ledger::BRANCHES;
 
 /// How long a spawned branch may take from one compensation to its next, once the handler has ended.
@@ -29,8 +29,6 @@ enum Rule {
     /// See lenient_cancel.rs.
     Lenient,
     Strict,
-    /// The strict rule, with a server that lacks the capability `strict_cancel`.
-    Emulated,
 }
 
 #[derive(Default)]
@@ -45,7 +43,7 @@ pub struct CancelState {
 
 impl CancelState {
     pub fn is_strict(&self) -> bool {
-        matches!(self.rule, Rule::Strict | Rule::Emulated)
+        self.rule == Rule::Strict
     }
 }
 
@@ -61,26 +59,11 @@ impl State {
 
 impl Journal {
     pub fn handle_cancel(&self) {
-        match self.has_recovery() {
-            true => self.state().cancel.rule = Rule::Lenient,
-            false => self.store.warn_once(
-                "handle_cancel requires cluster version 6; a canceled task ends without running its handler",
-            ),
-        }
+        self.state().cancel.rule = Rule::Lenient;
     }
 
     pub fn handle_cancel_strictly(&self) {
-        if !self.has_order() {
-            self.store.warn_once(
-                "handle_cancel_strictly requires cluster version 7; until then, it has the effect of handle_cancel",
-            );
-            return self.handle_cancel();
-        }
-        let rule = match self.store.has_strict_cancel() {
-            true => Rule::Strict,
-            false => Rule::Emulated,
-        };
-        self.state().cancel.rule = rule;
+        self.state().cancel.rule = Rule::Strict;
     }
 
     pub(super) fn is_strict(&self) -> bool {
@@ -93,8 +76,7 @@ impl Journal {
             Rule::Unhandled => OnCancel::Stop,
             _ if is_deferred || current_step().is_some() => OnCancel::Defer,
             Rule::Strict => OnCancel::Strict,
-            Rule::Emulated => OnCancel::Always,
-            Rule::Lenient if state.has_order && !state.cancel.was_raised => OnCancel::Always,
+            Rule::Lenient if !state.cancel.was_raised => OnCancel::Always,
             Rule::Lenient => OnCancel::Raise,
         }
     }
@@ -106,13 +88,6 @@ impl Journal {
             && wait.on_cancel() != OnCancel::Defer
             && self.is_strict()
             && self.find(BRANCHES).is_some_and(follows)
-    }
-
-    /// Keeps an older server from postponing a strict cancellation because of these errors.
-    pub(super) fn protect_if_emulated(&self, caught: &mut [CaughtError]) {
-        if self.state().cancel.rule == Rule::Emulated {
-            caught.iter_mut().for_each(|each| each.is_protected = true);
-        }
     }
 
     pub fn update_canceling(&self, is_canceling: bool) {

@@ -83,8 +83,7 @@ impl Journal {
             state.guesses.is_protected |= state.cancel.was_raised;
             state.guesses.warn_if_stopped();
             for caught in state.ledger.unreported.values_mut() {
-                caught.is_protected |=
-                    state.has_order && state.roster.entries.values().any(&is_other_branch);
+                caught.is_protected |= state.roster.entries.values().any(&is_other_branch);
             }
         }
     }

@@ -77,7 +77,6 @@ impl From<Halt> for Error {
 
 #[derive(Default)]
 struct State {
-    has_order: bool,
     max_pause: Duration,
     is_loaded: bool,
     ledger: Ledger,
@@ -130,7 +129,6 @@ impl Journal {
             state: Mutex::new(State {
                 // An earlier attempt may have left open waits, which are not counted.
                 is_loaded: task.step_count == 0 && task.attempt <= 1,
-                has_order: store.has_order(),
                 max_pause: store.max_pause(),
                 ..State::default()
             }),
@@ -171,17 +169,6 @@ impl Journal {
         self.state().ledger.is_replaying()
     }
 
-    pub fn has_recovery(&self) -> bool {
-        self.store.has_recovery()
-    }
-
-    pub fn require_recovery(&self, name: &str) -> Result<(), Error> {
-        match self.has_recovery() {
-            true => Ok(()),
-            false => Err(self.fatal(name, "this operation requires cluster version 6")),
-        }
-    }
-
     /// Records that the caller can notice an interruption, and may then return before its work is done.
     pub fn watch(&self) {
         self.state().watchers.insert(current_step());
@@ -191,17 +178,13 @@ impl Journal {
         !self.state().watchers.is_empty()
     }
 
-    fn has_order(&self) -> bool {
-        self.state().has_order
-    }
-
     pub fn step_order(&self, is_optional: bool) -> StepOrder {
-        let state = self.state();
-        match state.has_order {
-            false => StepOrder::None,
-            true if is_optional || current_step().is_some() => StepOrder::Optional,
-            true if state.ledger.order.has_branches => StepOrder::Concurrent,
-            true => StepOrder::Sequential,
+        if is_optional || current_step().is_some() {
+            StepOrder::Optional
+        } else if self.state().ledger.order.has_branches {
+            StepOrder::Concurrent
+        } else {
+            StepOrder::Sequential
         }
     }
 
@@ -212,7 +195,7 @@ impl Journal {
 
     /// The signals for a completion to report.
     pub fn read_signals(&self, has_next_task: bool) -> Option<ReadSignals> {
-        ((self.has_values() || has_next_task) && self.has_recovery()).then(|| ReadSignals {
+        (self.has_values() || has_next_task).then(|| ReadSignals {
             names: self.state().ledger.read_signals.iter().cloned().collect(),
         })
     }
@@ -223,11 +206,11 @@ impl Journal {
 
     /// Records an error that the handler receives in place of a saved value, as it will in every replay.
     pub fn raise(&self, step: &Step, error: Error) -> Error {
-        let (has_recovery, name) = (self.has_recovery(), step.name.clone());
+        let name = step.name.clone();
         let (mut state, mut uncaught) = (self.state(), Uncaught::Dead);
         if let Error::Canceled = error {
             (state.cancel.was_raised, uncaught) = (true, Uncaught::Canceled);
-        } else if has_recovery && !step.is_handled && !matches!(error, Error::ResultMissing(_)) {
+        } else if !step.is_handled && !matches!(error, Error::ResultMissing(_)) {
             let caught = CaughtError {
                 name: name.clone(),
                 ..Default::default()

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use super::{Halt, Journal, Operation};
-use crate::proto::{SaveStepRequest, Step, SuspendTaskRequest, Wait};
+use crate::Error;
+use crate::proto::{SuspendTaskRequest, Wait};
 use crate::steps::store::Source;
-use crate::{Error, json};
 
 impl Operation<'_> {
     pub fn into_race(self) -> Self {
@@ -18,23 +18,16 @@ impl Operation<'_> {
         let (journal, name) = (self.journal, self.name);
         if !journal.has_value(name) {
             self.wait(waits).await?;
-            match journal.has_order() {
-                true => journal.decide(name, waits).await?,
-                false => journal.decide_for_old_server(name, waits).await?,
-            }
+            journal.decide(name, waits).await?;
         }
         let why = "an alternative has the name of an unfinished step; rename it";
         let saved = journal.find(name).ok_or_else(|| journal.fatal(name, why))?;
         journal.check_source(&saved, Source::WORKER)?;
         let winner: String = journal.decode(&saved)?;
         let Some(wait) = waits.iter().find(|wait| wait.name == winner) else {
-            let why = format!("the winner {winner:?} is no longer an alternative");
-            return Err(match journal.has_recovery() {
-                true => journal.stop(Halt::Declined(format!(
-                    "step {name:?}: {why}; restore that name"
-                ))),
-                false => journal.unusable(name, why),
-            });
+            return Err(journal.stop(Halt::Declined(format!(
+                "step {name:?}: the winner {winner:?} is no longer an alternative; restore that name"
+            ))));
         };
         self.update(|entry| entry.names = vec![winner]);
         // A requeue may have dropped the winner's value.
@@ -65,36 +58,6 @@ impl Journal {
             ..Default::default()
         };
         self.send_with_lease(name, request).await
-    }
-
-    /// The rule for servers without `step_order`: a message wins if it was sent before the other values, which only the
-    /// server knows.
-    async fn decide_for_old_server(&self, name: &str, waits: &[Wait]) -> Result<(), Error> {
-        let earliest = || -> Step {
-            let steps = waits.iter().filter_map(|wait| self.find(&wait.name));
-            steps
-                .min_by_key(|step| (step.source != Source::MESSAGE, step.number))
-                .unwrap_or_default()
-        };
-        let is_open = |wait: &&Wait| !wait.topic.is_empty() && self.find(&wait.name).is_none();
-        let topics: Vec<_> = waits.iter().filter(is_open).cloned().collect();
-        if !topics.is_empty() && earliest().source != Source::MESSAGE {
-            let leader = Wait {
-                name: earliest().name,
-                ..Default::default()
-            };
-            let request = SuspendTaskRequest {
-                waits: [vec![leader], topics].concat(),
-                ..Default::default()
-            };
-            self.send_with_lease(name, request).await?;
-        }
-        let request = SaveStepRequest {
-            value: json::encode(&earliest().name)?.into(),
-            is_marker: true,
-            ..Default::default()
-        };
-        self.write(name, request, true).await.map(drop)
     }
 
     /// Detects a value that would win every later race of a loop immediately.

@@ -118,7 +118,7 @@ impl Journal {
         let all = self.store.load().await;
         let all = all.map_err(|error| self.rejected(name, error))?;
         let state = &mut *self.state();
-        state.ledger.load(all, state.has_order);
+        state.ledger.load(all);
         state.is_loaded = true;
         Ok(())
     }

@@ -82,7 +82,6 @@ impl Journal {
             if retry.max_attempts < 0 {
                 return Err(self.fatal(name, crate::convert::NO_ATTEMPTS));
             }
-            self.require_recovery(name)?;
             self.check_outside_step(name)?;
         }
         if self.halt() == Some(Halt::Suspended) && self.find(name).is_none() {
@@ -163,7 +162,7 @@ impl Journal {
         work: Option<impl FnOnce() -> F>,
     ) -> Result<(), Error> {
         let name = operation.name;
-        if self.has_order() && self.task.step_count > 0 {
+        if self.task.step_count > 0 {
             // If the step has lost a `select!`, the replay drops it here.
             operation.pause_for_others(Phase::Starting).await;
             self.check_open()?;
@@ -213,7 +212,6 @@ impl Journal {
         };
         if let Some((failure, retry)) = request.failure.as_ref().zip(request.retry)
             && (1..=failure.count).contains(&retry.max_attempts)
-            && self.has_order()
         {
             // The values of concurrent steps must precede the failure, or `try_join!` would drop them unseen.
             operation.settle(Phase::Failing).await;
@@ -238,7 +236,7 @@ impl Journal {
 
     /// Makes the caught errors durable before a step begins. With `Stop`, nothing is sent unless there are some.
     async fn begin(&self, name: &str, on_cancel: OnCancel) -> Result<(), Error> {
-        let mut caught: Vec<_> = {
+        let caught: Vec<_> = {
             let ledger = &mut self.state().ledger;
             ledger.unreported.remove(name);
             let has_unsaved = ledger
@@ -256,7 +254,6 @@ impl Journal {
         if caught.is_empty() && on_cancel == OnCancel::Stop {
             return Ok(());
         }
-        self.protect_if_emulated(&mut caught);
         let request = BeginStepRequest {
             name: name.to_owned(),
             on_cancel: self
@@ -340,7 +337,7 @@ impl Journal {
             error.to_string(),
             failure.map_or(Uncaught::Retry, Uncaught::Fail),
         );
-        let is_reported = self.has_recovery() && current_step().is_none();
+        let is_reported = current_step().is_none();
         let mut state = self.state();
         state.used_names.remove(name);
         state.ledger.raised.push(raised);
@@ -417,10 +414,8 @@ impl Journal {
         if request.order() == StepOrder::None {
             request.set_order(self.step_order(request.is_marker));
         }
-        request.is_marker &= self.has_recovery();
-        request.has_diverged = self.task.failed_attempts > 0
-            && self.has_recovery()
-            && self.state().ledger.unasked().any(is_previous);
+        request.has_diverged =
+            self.task.failed_attempts > 0 && self.state().ledger.unasked().any(is_previous);
         let is_work = !request.is_marker && request.failure.is_none();
         let (has_diverged, has_policy) = (request.has_diverged, request.retry.is_some());
 

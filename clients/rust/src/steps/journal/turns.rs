@@ -34,7 +34,7 @@ impl State {
         let is_canceled = |step: &Step| step.source == Source::CANCELED;
         let values = || self.values(entry);
         let step = match entry.is_race {
-            _ if !self.has_order || entry.is_unordered => return None,
+            _ if entry.is_unordered => return None,
             _ if entry.names.is_empty() => return Some((-1, -1)),
             true => values().min_by_key(|step| step.number)?,
             false if values().count() < entry.names.len() => return None,

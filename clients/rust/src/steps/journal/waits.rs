@@ -43,7 +43,7 @@ impl State {
 
     /// The poll that lets deadlines run beside a step, and an operation that needs it.
     pub fn poll_if_due(&mut self) -> Option<(u64, SuspendTaskRequest)> {
-        if !self.has_order || self.running.is_empty() {
+        if self.running.is_empty() {
             return None;
         }
         let is_new = |each: &Entry| !each.has_opened_waits && shortest_timeout(each).is_some();
@@ -165,7 +165,6 @@ impl Journal {
         mut request: SuspendTaskRequest,
     ) -> Result<Vec<Step>, Error> {
         request.set_order(self.step_order(false));
-        self.protect_if_emulated(&mut request.caught);
         let caught = request.caught.clone();
         let response = self.store.suspend(request).await;
         if let Ok(_) | Err(Error::Suspended) = response {

@@ -47,18 +47,6 @@ impl MemoryStore {
 }
 
 impl Store for MemoryStore {
-    fn has_recovery(&self) -> bool {
-        true
-    }
-
-    fn has_order(&self) -> bool {
-        true
-    }
-
-    fn has_strict_cancel(&self) -> bool {
-        true
-    }
-
     fn linger(&self) -> Duration {
         Duration::from_millis(20)
     }

@@ -8,14 +8,13 @@ use crate::{Error, Update};
 const UNDECIDED_STEPS: &str = "a task moves with its saved steps, so the next stage replays steps of the same name; \
     choose Update::clear_steps() or Update::keep_steps()";
 const CHECKPOINT: &str = "a handler has moved its task to its own working state, so the task keeps its lease until that expires";
-const UNCLEARED_STEPS: &str = "ignoring Update::clear_steps(): it requires cluster version 10";
 
 impl HeldTask {
     pub(super) async fn move_task(&self, update: Update) -> Result<TaskEnd, Error> {
         let (clears_steps, journal) = (update.clears_steps, &self.job.journal);
         let mut request = update.into_request(&self.task);
         if request.new_state == self.task.state {
-            // Released programs can rely on this checkpoint, after which the lease expires.
+            // This is a checkpoint, after which the lease expires.
             self.session.client.nodes.warn_once(&[CHECKPOINT.into()]);
             request.clear_steps = false;
             let (act, end) = (Act::Update(request), self.interrupted());
@@ -23,22 +22,15 @@ impl HeldTask {
             return Ok(TaskEnd::Moved);
         }
 
-        let has_stages = self.session.has("stages");
-        request.clear_steps &= has_stages;
-        if has_stages {
-            (request.used, request.handler) = (self.job.used.totals(), self.run.final_report());
-            request.read_signals = journal.read_signals(true).filter(|_| request.clear_steps);
-        }
+        (request.used, request.handler) = (self.job.used.totals(), self.run.final_report());
+        request.read_signals = journal.read_signals(true).filter(|_| request.clear_steps);
 
         let is_dead = request.new_state == "dead";
-        let warning = match clears_steps {
-            _ if is_dead || !journal.has_values() => None,
-            None => Some(UNDECIDED_STEPS),
-            Some(true) if !has_stages => Some(UNCLEARED_STEPS),
-            Some(_) => None,
-        };
-        if let Some(warning) = warning {
-            self.session.client.nodes.warn_once(&[warning.into()]);
+        if clears_steps.is_none() && !is_dead && journal.has_values() {
+            self.session
+                .client
+                .nodes
+                .warn_once(&[UNDECIDED_STEPS.into()]);
         }
 
         self.send_success(Act::Update(request)).await?;

@@ -88,7 +88,7 @@ impl HeldTask {
 
     /// Completes the task and submits the next ones, as soon as their queues have capacity for all of them.
     async fn complete(&self, result: Option<Bytes>, next: Vec<Submit>) -> Result<TaskEnd, Error> {
-        let (session, count) = (&self.session, next.len());
+        let count = next.len();
         let next = next.into_iter().map(Submit::into_request);
         let mut next = next.collect::<Result<Vec<_>, _>>()?;
         let mut request = complete_request(&self.task, next.pop(), result);
@@ -101,8 +101,6 @@ impl HeldTask {
             format!("at most {MAX_NEXT_TASKS} next tasks are allowed, got {count}")
         } else if count > 1 && bytes > MAX_REQUEST_BYTES {
             format!("the next tasks must total at most {MAX_REQUEST_BYTES} bytes, got {bytes}")
-        } else if count > 1 && !session.takes_further_tasks(&self.task).await? {
-            "submitting several tasks on completion is not supported: this server, or another node of its cluster, is too old".into()
         } else {
             self.send_success(Act::Complete(request)).await?;
             return Ok(TaskEnd::Completed);
@@ -181,9 +179,7 @@ impl HeldTask {
         fallback_delay: Option<Duration>,
     ) -> TaskEnd {
         let mut request = failure.into_request(&self.task);
-        if self.job.journal.has_recovery() {
-            request.failed_step = step;
-        }
+        request.failed_step = step;
         let reported = self.job.used.totals().into_iter();
         request.used = reported.chain(request.used).collect();
         request.handler = self.run.final_report();
@@ -263,9 +259,8 @@ impl HeldTask {
 
     /// Sends a failure or a release, and returns `end` if the task is waiting again.
     async fn end_lease(&self, act: Act, end: TaskEnd) -> TaskEnd {
-        let mut task = Task::clone(&self.task);
-        task.failed_attempts = self.job.failures();
-        match Box::pin(self.session.send_until(&task, act, self.interrupted())).await {
+        let task = &self.task;
+        match Box::pin(self.session.send_until(task, act, self.interrupted())).await {
             Ok(answer) if answer.state == "dead" && task.auto_target_state != "dead" => {
                 TaskEnd::Dead
             }

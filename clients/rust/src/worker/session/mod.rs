@@ -19,7 +19,7 @@ use crate::proto::WorkAnswer;
 use crate::proto::work_act::Act;
 use crate::retry::jittered;
 use crate::task_logs::Attempts;
-use crate::{Client, Error, Task, legacy, proto};
+use crate::{Client, Error, Task, proto};
 
 mod abandoned;
 mod polling;
@@ -68,7 +68,6 @@ pub struct Session {
     /// Notified when there may be something to send.
     changed: Notify,
     rejection_log: LogThrottle,
-    probe: legacy::Probe,
 }
 
 #[derive(Default, PartialEq)]
@@ -84,8 +83,7 @@ struct State {
     transport: Transport,
     /// Whether a server has accepted the claim. If so, a rejection may be temporary.
     was_accepted: bool,
-    capabilities: Vec<String>,
-    takes_further_tasks: bool,
+    has_ordered_queues: bool,
     /// Whether an automatically prefetched task has arrived.
     has_prefetched: bool,
     /// By uuid and attempt, because a task's next attempt can arrive before the previous one has ended.
@@ -139,7 +137,6 @@ impl Session {
             state: Mutex::default(),
             changed: Notify::new(),
             rejection_log: LogThrottle::every(REJECTION_LOG_INTERVAL),
-            probe: legacy::Probe::default(),
         }
     }
 
@@ -255,18 +252,17 @@ impl Session {
 
     /// An earlier attempt whose handler is running, or whose outcome is not acknowledged; otherwise 0.
     pub fn running_attempt(&self, task: &Task) -> i64 {
-        let may_skip_hung = self.has("abandoned_handlers");
         let state = self.state();
         let mut earlier = state
             .runs
             .range((task.uuid, i64::MIN)..(task.uuid, task.attempt));
-        let running = earlier.rfind(|(_, run)| run.blocks_retry(may_skip_hung));
+        let running = earlier.rfind(|(_, run)| run.blocks_retry());
         running.map_or(0, |((_, attempt), _)| *attempt)
     }
 
     /// Whether heartbeats must announce a shutdown. On a stream, the drain does.
     pub fn reports_stop(&self) -> bool {
-        self.stopping.is_cancelled() && self.is_polling() && self.has("abandoned_handlers")
+        self.stopping.is_cancelled() && self.is_polling()
     }
 
     pub fn is_streaming(&self) -> bool {
@@ -298,31 +294,12 @@ impl Session {
         }
     }
 
-    fn set_capabilities(&self, capabilities: Vec<String>) {
-        self.state().capabilities = capabilities;
-        if !self.settings.claim.request.queue_weights.is_empty() && !self.has("queue_weights") {
-            let warning = "ignoring queue_weights: queue weights require cluster version 6";
-            self.client.nodes.warn_once(&[warning.into()]);
-        }
+    fn set_capabilities(&self, capabilities: &[String]) {
+        self.state().has_ordered_queues = capabilities.iter().any(|name| name == "ordered_queues");
     }
 
-    pub fn has(&self, name: &str) -> bool {
-        self.state().capabilities.iter().any(|each| each == name)
-    }
-
-    /// Whether an earlier attempt has failed.
-    pub async fn has_failed(&self, task: &Task) -> bool {
-        task.failed_attempts > 0
-            || !self.has("reasons") && self.probe.may_have_failed(&self.client, task).await
-    }
-
-    /// Whether a completion may have several next tasks.
-    pub async fn takes_further_tasks(&self, task: &Task) -> Result<bool, Error> {
-        let is_announced = self.has("further_tasks") || self.state().takes_further_tasks;
-        Ok(
-            is_announced
-                || !self.has("reasons") && self.probe.has_steps(&self.client, task).await?,
-        )
+    pub fn has_ordered_queues(&self) -> bool {
+        self.state().has_ordered_queues
     }
 
     /// Sends an operation, and retries it for at most `within` or the client's own limit.
@@ -332,27 +309,10 @@ impl Session {
         act: &Act,
         within: Duration,
     ) -> Result<WorkAnswer, Error> {
-        let capability = legacy::required_capability(act);
-        let is_supported = || capability.is_none_or(|name| self.has(name));
-        let mut response = None;
-        if is_supported() {
-            response = self.send_on_stream(act, within).await;
+        match self.send_on_stream(act, within).await {
+            Some(response) => response,
+            None => Box::pin(self.send_as_call(task, act.clone(), within)).await,
         }
-        // The capabilities may have changed with the stream.
-        if response.is_none() && is_supported() {
-            response = Some(Box::pin(self.send_as_call(task, act.clone(), within)).await);
-        }
-        match response {
-            Some(Err(error)) if capability.is_some() && legacy::is_unsupported(&error) => {}
-            Some(response) => return response,
-            None => {}
-        }
-
-        let task = Box::pin(legacy::emulate(&self.client, task, act.clone())).await?;
-        Ok(WorkAnswer {
-            state: task.state,
-            ..Default::default()
-        })
     }
 
     /// Like [`Self::send`], but also resends after a temporary rejection, such as a full queue, until `end` completes.

@@ -1,4 +1,4 @@
-//! Long polling and unary calls, for servers and proxies that don't support the stream.
+//! Long polling and unary calls, for proxies that don't support the stream.
 
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ impl Session {
             let response = self.client.send_claim(claim, max, call).await?;
             (self.state().was_accepted, wait) = (true, CLAIM_WAIT);
             if !response.message.tasks.is_empty() {
-                self.set_capabilities(response.message.capabilities);
+                self.set_capabilities(&response.message.capabilities);
                 let is_late = response.tries > 1 || asked.elapsed() > self.settings.lease / 2;
                 self.receive(response.message.tasks, usize::MAX, is_late);
             }

@@ -16,7 +16,6 @@ use uuid::Uuid;
 use super::{Session, Transport, abandoned};
 use crate::Error;
 use crate::error::{no_response, rejection};
-use crate::legacy::required_capability;
 use crate::proto::work_act::Act;
 use crate::proto::{
     AbandonedHandlers, WorkAct, WorkAnswer, WorkHello, WorkLease, WorkRequest, WorkResponse,
@@ -69,7 +68,6 @@ impl Session {
         let state = &mut *self.state();
         match state.transport {
             Transport::Polling => return None,
-            Transport::Connecting if required_capability(act).is_some() => return None,
             // An update needs a call's idempotency key.
             _ if matches!(act, Act::Update(_)) => return None,
             _ => state.last_id += 1,
@@ -86,11 +84,6 @@ impl Session {
         let mut state = self.state();
         if state.transport == Transport::Streaming {
             (state.transport, *tries) = (Transport::Connecting, 0);
-            // The next node may be older. It would reject a release, but silently ignore the fallbacks of a failure.
-            state.capabilities.retain(|name| name != "retry_fallback");
-            state
-                .pending
-                .retain(|_, (act, _)| required_capability(act).is_none());
         }
         if let Code::InvalidArgument | Code::ResourceExhausted | Code::OutOfRange = status.code() {
             // An operation that the server can't accept would terminate every stream. As a unary call, it fails alone.
@@ -100,7 +93,11 @@ impl Session {
     }
 
     async fn exchange_messages(&self, node: usize) -> Result<Infallible, Status> {
-        let (nodes, mut position) = (&self.client.nodes, Position::default());
+        let nodes = &self.client.nodes;
+        let mut position = Position {
+            abandoned: self.abandoned_handlers(),
+            ..Position::default()
+        };
         let (requests, outgoing) = mpsc::unbounded_channel();
         // Errors in sending are ignored, because the responses show why a stream has ended.
         let _ = requests.send(WorkRequest {
@@ -113,7 +110,6 @@ impl Session {
             None => AsciiMetadataValue::from_static("auto"),
         };
         request.metadata_mut().insert("corndogs-prefetch", prefetch);
-        position.abandoned = self.abandoned_handlers();
         if let Some((name, value)) = abandoned::header(position.abandoned) {
             request.metadata_mut().insert(name, value);
         }
@@ -167,10 +163,8 @@ impl Session {
 
     fn next_request(&self, position: &mut Position) -> WorkRequest {
         let (abandoned, capacity) = (self.abandoned_handlers(), self.usable_capacity());
-        let is_news = abandoned != position.abandoned && self.has("abandoned_handlers");
         let (state, mut request) = (self.state(), WorkRequest::default());
-        // Until a stream has responded, the capabilities are those of the previous one.
-        if is_news && state.transport == Transport::Streaming {
+        if abandoned != position.abandoned {
             (position.abandoned, request.abandoned) = (abandoned, Some(abandoned));
         }
         for (&id, (act, _)) in state.pending.range(position.last_id + 1..) {
@@ -210,9 +204,8 @@ impl Session {
         unused_credit: usize,
         follows_silence: bool,
     ) -> bool {
-        if self.state().transport != Transport::Streaming || !response.capabilities.is_empty() {
-            self.set_capabilities(response.capabilities);
-            self.changed.notify_one();
+        if !response.capabilities.is_empty() {
+            self.set_capabilities(&response.capabilities);
         }
         let mut tasks = response.tasks.iter();
         let is_late =
@@ -224,7 +217,6 @@ impl Session {
 
         let mut state = self.state();
         (state.transport, state.was_accepted) = (Transport::Streaming, true);
-        state.takes_further_tasks |= response.takes_further_tasks;
         for lease in response.lost {
             let uuid = Uuid::try_parse(&lease.uuid).unwrap_or_default();
             state.lose((uuid, lease.attempt), lease.exceeded_time_limit);
