@@ -67,17 +67,10 @@ impl ListWorkers {
             page_size: self.page.page_size,
             page_token: self.page.page_token.clone(),
         };
-        let response = match self
+        let response = self
             .client
             .read(request, TaskService::list_connected_workers)
-            .await
-        {
-            Err(CommandError::Failed(why)) if why.contains("UNIMPLEMENTED") => {
-                let why = "this server's version does not list connected workers\nhint: use `corndogs worker stats`";
-                return Err(CommandError::Failed(why.to_owned()));
-            }
-            response => response?,
-        };
+            .await?;
         let mut output = self
             .client
             .render(&response, |response| format_workers(response, self.tasks))?;

@@ -444,13 +444,6 @@ fn describe_status(status: &Status) -> String {
     }
 }
 
-/// The error for a flag that an older server doesn't know.
-pub fn unsupported_flag(flag: &str) -> CommandError {
-    CommandError::Failed(format!(
-        "the server does not support {flag}\nhint: upgrade all nodes"
-    ))
-}
-
 /// Parses a deadline, which must not be 0.
 pub fn parse_deadline(text: &str) -> Result<Duration, String> {
     let is_number = !text.is_empty() && text.bytes().all(|digit| digit.is_ascii_digit());

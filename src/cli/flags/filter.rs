@@ -6,7 +6,7 @@ use corndogs_console::CommandError;
 
 use super::request_fields::{collect_metadata, parse_key_value, parse_past_time};
 use crate::cli::output::time_format::rfc3339;
-use crate::proto::v1alpha1::{ListedTask, TaskFilter};
+use crate::proto::v1alpha1::TaskFilter;
 
 /// The state of tasks that get no more attempts.
 pub const DEAD: &str = "dead";
@@ -212,15 +212,6 @@ pub struct ExtraFilter {
 impl ExtraFilter {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
-    }
-
-    /// Checks a task again, because an older server ignores the conditions that it doesn't know.
-    pub fn matches(&self, listed: &ListedTask) -> bool {
-        listed.task.as_ref().is_none_or(|task| {
-            task.last_error.to_lowercase().contains(&self.error_part)
-                // A server that reports statuses has searched the payload, and may have decoded it.
-&& (!listed.status.is_empty() || String::from_utf8_lossy(&task.payload).contains(&self.payload_part))
-        })
     }
 
     /// Returns a suffix for the result of [`describe_filter`]. It goes to the audit trail, so it quotes no payload.

@@ -24,7 +24,7 @@ impl StatusCounts {
         if !queue.statuses.is_empty() {
             return Self(queue.statuses.clone());
         }
-        // An older server counts scheduled and retrying tasks together.
+        // Without an overview, scheduled and retrying tasks are counted together.
         let counts = [
             ("waiting", queue.waiting),
             ("running", queue.in_flight),

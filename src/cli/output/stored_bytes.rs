@@ -8,7 +8,6 @@ use corndogs_server::api::monitoring::archive_status::format_bytes;
 
 use super::terminal::is_terminal;
 
-/// Empty if the server is too old to report it.
 pub type BytesByKind = BTreeMap<String, i64>;
 
 /// Summaries don't single out smaller queues.

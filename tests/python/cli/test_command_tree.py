@@ -174,9 +174,7 @@ def test_queue_list_merges_queues_with_tasks_and_with_settings_across_pages(cli)
     assert cli.json("queue", "describe", "mail")["dead"] == 1
 
 
-@pytest.mark.parametrize("is_atomic", [True, False])
-def test_each_rate_limit_replaces_the_previous_one(start, is_atomic):
-    server = start() if is_atomic else start("--hold-version", "5")
+def test_each_rate_limit_replaces_the_previous_one(server):
     cli = Cli(server.port)
 
     def set_rate(rate):
@@ -186,21 +184,26 @@ def test_each_rate_limit_replaces_the_previous_one(start, is_atomic):
 
     for _ in range(5):
         submit(cli)
-    assert set_rate("10/s") == (10, [(10, 1)] if is_atomic else [])
+    assert set_rate("10/s") == (10, [(10, 1)])
     assert set_rate("100/min") == (0, [(100, 60)])
     assert set_rate("3/h") == (0, [(3, 3600)])
     assert set_rate("2/h") == (0, [(2, 3600)])
     assert len(cli.json("task", "claim-many", "-q", "mail", "--max-tasks", "5")["tasks"]) == 2
-    assert set_rate("5/s") == (5, [(5, 1)] if is_atomic else [])
+    assert set_rate("5/s") == (5, [(5, 1)])
     assert set_rate("1/d") == (0, [(1, 86400)])
     cli.run("queue", "set", "mail", "--rate-limit", "1/400d", code=FAILED)
     cli.run("queue", "set", "mail", "--rate-limit", "9/min", "--max-in-flight=2000000000000", code=FAILED)
-    if not is_atomic:
-        cli.run("limit", "pause", "mail-rate-limit", "--for", "1h")
-        assert b"is paused" in cli.run("queue", "set", "mail", "--rate-limit", "9/min", code=FAILED).stderr
     assert cli.json("queue", "list")["queues"][0]["rate_limit"] == {"amount": 1, "per": 86400}
     assert [(one["amount"], one["per"]) for one in cli.json("queue", "get", "mail")["limits"]] == [(1, 86400)]
     assert set_rate("off") == (0, [])
+
+
+def test_rate_limit_is_rejected_if_another_limit_has_its_name(cli):
+    cli.run("limit", "set", "mail-rate-limit", "-q", "mail", "--by", "tenant", "--amount", "2")
+    assert b"mail-rate-limit" in cli.run("queue", "set", "mail", "--rate-limit", "10/s", code=FAILED).stderr
+    cli.run("queue", "set", "mail", "--rate-limit", "off")
+    queue = cli.json("queue", "get", "mail")
+    assert (queue["settings"]["max_claims_per_s"], [limit["amount"] for limit in queue["limits"]]) == (0, [2])
 
 
 def at_terminal(cli, answer, *words):

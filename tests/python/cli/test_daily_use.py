@@ -113,8 +113,8 @@ def test_purge_by_state_spares_custom_states(sh):
     assert sh.listed("") == [custom]
 
 
-def test_released_bulk_commands_work_under_cluster_version_5(start):
-    sh = Shell(start("--hold-version", "5").port)
+def test_state_names_a_status_in_bulk_commands_under_cluster_version_10(start):
+    sh = Shell(start("--hold-version", "10").port)
     sh.submit("--delay 9h")
     retrying = sh.failed("502", "5h")
     assert sh("task retry --all --state retrying")["changed"] == 1
@@ -186,6 +186,14 @@ def test_tasks_are_found_by_argument_and_moved_or_rescheduled(sh):
     assert sh.listed("-q slow") == [wanted]
     sh(f"task update {other} --reschedule 2h")
     assert sh.listed("--status scheduled") == [other]
+
+
+def test_move_and_reschedule_combine_with_other_changes(sh):
+    uuid = sh.submit()
+    task = sh(f"task update {uuid} --move-to slow --priority 3 --payload new")["task"]
+    assert (task["queue"], task["priority"], task["payload"]) == ("slow", 3, "bmV3")
+    assert sh("task update --all -q slow --reschedule 2h --new-state paid")["changed"] == 1
+    assert sh.listed("--status scheduled --state paid") == [uuid]
 
 
 def test_paused_function_is_listed_until_it_is_resumed_or_its_queue_deleted(sh):

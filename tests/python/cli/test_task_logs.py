@@ -229,18 +229,6 @@ def test_output_during_an_outage_arrives_afterwards(shop: Shop, server: Server) 
     assert "==> attempt 1 on w1: completed" in shop.read("follow.out")
 
 
-def test_earlier_server_causes_one_warning_and_shows_the_history(start: Callable[..., Server], tmp_path: Path) -> None:
-    shop = Shop(start("--hold-version", "8").port, tmp_path).wait_for_version(8)
-    with shop.worker("--logs all", "echo declined >&2; exit 1") as worker:
-        for _ in range(2):
-            uuid = shop.submit("q", maxAttempts=1)
-            assert shop.ended(uuid, "dead")["task"]["lastError"] == "declined"
-            until(lambda: "task logs" in shop.read("worker.err"), "the warning")
-        stop(worker)
-    assert shop.read("worker.err").count("warning") == 1
-    assert shop.json("task", "logs", uuid) == shop.json("task", "history", uuid)
-
-
 def test_invalid_settings_are_rejected_at_startup(shop: Shop) -> None:
     post = shop.run("work", "--logs", "all", "--post", f"http://{shop.address[1]}/", code=USAGE)
     assert b"--logs cannot be used with --post" in post.stderr

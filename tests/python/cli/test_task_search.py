@@ -105,13 +105,6 @@ def test_delivered_notification_is_no_deleted_payload(server):
     assert b"could not be searched" not in node.run("task", "search", "4711", code=FAILED).stderr
 
 
-def test_tasks_of_a_server_that_ignores_the_query_are_not_shown():
-    page = ListTasksResponse(tasks=[{"task": {"uuid": "other"}}], capabilities=["task_statuses", "argument_search"])
-    with list_server(lambda _: page.SerializeToString()) as port:
-        ran = Cli(port).run("task", "search", "4711", "--all", code=FAILED)
-    assert b"upgrade all nodes" in ran.stderr and not ran.stdout
-
-
 def test_released_spelling_still_lists_a_queue_named_search(server):
     uuid = Shop(server).submit(queue="search")
     assert uuids(Cli(server.port), "tasks", "search") == [uuid]

@@ -300,7 +300,6 @@ impl StatusOutput {
             .leader
             .map_or_else(|| "none".to_owned(), |id| id.to_string());
         let mut summary = Vec::new();
-        // Older servers leave these fields empty.
         if !self.outlook.is_empty() {
             summary.push(("outlook", escape_control(&self.outlook)));
         }

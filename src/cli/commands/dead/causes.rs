@@ -9,8 +9,6 @@ use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_control, escape_name};
 use serde::Serialize;
 
-use crate::cli::commands::task::list_and_history::check_argument_search;
-use crate::cli::commands::task::state_names::check_stage;
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
@@ -109,23 +107,12 @@ impl ListCauses {
         let is_filtered = request.filter.is_some();
         let is_json = self.client.format == OutputFormat::Json;
         let most = if is_json { 0 } else { self.most };
-        let found = match fetch_causes(&self.client, &request, most).await {
-            Err(CommandError::Failed(why)) if why.contains("UNIMPLEMENTED") => None,
-            found => Some(found?),
-        };
-        if is_filtered && !found.as_ref().is_some_and(|found| found.is_filtered) {
-            return Err(CommandError::Failed(
-                "the server cannot filter causes\nhint: upgrade it, or use `corndogs dead list`"
-                    .to_owned(),
-            ));
-        }
-        let by_queue = match is_json || found.is_none() {
-            true if is_filtered => found.as_ref().map(split_by_queue).unwrap_or_default(),
+        let found = fetch_causes(&self.client, &request, most).await?;
+        let by_queue = match is_json {
+            true if is_filtered => split_by_queue(&found),
             true => fetch_causes_by_queue(&self.client, &self.queue).await?,
             false => ListDeadCausesResponse::default(),
         };
-        // An older server returns only the causes per queue.
-        let found = found.unwrap_or_else(|| aggregate_causes(&by_queue.causes));
         let counted = found.counted_percent;
         let (is_empty, hidden) = (
             found.causes.is_empty(),
@@ -189,10 +176,6 @@ async fn fetch_causes(
             ..request.clone()
         };
         let mut page = client.read(next, TaskService::list_causes).await?;
-        check_argument_search(&request.arguments, &page.capabilities)?;
-        if let Some(filter) = &request.filter {
-            check_stage(filter, &page.capabilities)?;
-        }
         sum.causes.append(&mut page.causes);
         let causes = sum.causes;
         sum = ListCausesResponse { causes, ..page };
@@ -263,34 +246,6 @@ fn merge_page(all: &mut BTreeMap<(String, String), DeadCause>, causes: Vec<DeadC
             *known = cause;
         }
         known.tasks = tasks;
-    }
-}
-
-/// Aggregates per-queue causes across all queues.
-fn aggregate_causes(causes: &[DeadCause]) -> ListCausesResponse {
-    let mut sums: BTreeMap<&str, Cause> = BTreeMap::new();
-    for one in causes {
-        let sum = sums.entry(&one.cause).or_default();
-        sum.cause.clone_from(&one.cause);
-        sum.dead += one.tasks;
-        sum.queues.push(CauseInQueue {
-            queue: one.queue.clone(),
-            dead: one.tasks,
-            ..CauseInQueue::default()
-        });
-        if one.last_time >= sum.last_time {
-            sum.last_time = one.last_time;
-            sum.last_error.clone_from(&one.last_error);
-            sum.last_uuid.clone_from(&one.last_uuid);
-        }
-    }
-    let mut causes: Vec<Cause> = sums.into_values().collect();
-    causes.sort_by_key(|cause| Reverse(cause.dead));
-    ListCausesResponse {
-        cause_count: causes.len() as i64,
-        causes,
-        counted_percent: 100,
-        ..ListCausesResponse::default()
     }
 }
 

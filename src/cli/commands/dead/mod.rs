@@ -8,7 +8,7 @@ use corndogs_console::CommandError;
 use super::task::bulk::{self, queue_or_all};
 use super::task::bulk_operation::BulkOptions;
 use super::task::bulk_operation::BulkSelection;
-use super::task::list_and_history::{self, check_cause_support};
+use super::task::list_and_history;
 use crate::cli::connection::client::{ClientFlags, MutationFlags};
 use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
 use crate::cli::flags::filter::{AgeFlag, ContentFlags, DEAD};
@@ -80,7 +80,6 @@ pub struct ListDead {
 
 impl ListDead {
     async fn run(self) -> Result<CommandOutput, CommandError> {
-        check_cause_support(&self.client, &self.queue, self.cause.as_deref()).await?;
         let request = ListTasksRequest {
             filter: Some(dead_filter(
                 self.queue,
@@ -126,7 +125,6 @@ pub struct RequeueDead {
 impl RequeueDead {
     async fn run(self) -> Result<CommandOutput, CommandError> {
         let queue = queue_or_all(self.queue)?;
-        check_cause_support(&self.client.client, &queue, self.cause.as_deref()).await?;
         let tasks = BulkSelection {
             filter: dead_filter(queue, self.cause.as_deref(), &self.age, &self.content)?,
             extra: self.content.to_extra_filter(),
@@ -177,7 +175,6 @@ impl PurgeDead {
                 "no queue selected\nhint: select one with --queue, or all queues with --all";
             return Err(CommandError::Usage(reason.to_owned()));
         }
-        check_cause_support(&self.client.client, &queue, self.cause.as_deref()).await?;
         let tasks = BulkSelection {
             filter: dead_filter(queue, self.cause.as_deref(), &self.age, &self.content)?,
             extra: self.content.to_extra_filter(),

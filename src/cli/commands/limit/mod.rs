@@ -180,7 +180,6 @@ impl SetLimit {
         let changed = self.client.mutate(request, TaskService::set_limit).await;
         let response = changed.map_err(add_key_hint)?;
         let answer = self.client.render(&response, format_settings)?;
-        warnings::check_options_applied(&limit, &response)?;
         warnings::warn_about_run_without_period(&limit, &response);
         warnings::warn_about_overrides(&limit);
         warnings::warn_about_removed_queues(&limit, &previous.unwrap_or_default());
@@ -216,7 +215,7 @@ pub fn add_key_hint(failure: CommandError) -> CommandError {
     let CommandError::Failed(why) = failure else {
         return failure;
     };
-    // Released servers send these phrases, so they must not change.
+    // The server sends these phrases, so they must not change.
     let advice = if why.contains(" crosses ") {
         "\nhint: include the outer key, as in --by org --by user, or select other queues with -q (without it, a \
          limit applies to all queues); `corndogs limit list` shows the keys of each limit"

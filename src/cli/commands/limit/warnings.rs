@@ -1,6 +1,5 @@
 //! Reports arguments of `limit set` that probably don't have the intended effect.
 
-use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_name, shell_quote};
 use corndogs_console::notice::print_note;
 
@@ -55,27 +54,5 @@ pub fn warn_about_removed_queues(requested: &Limit, previous: &GetLimitsResponse
             "the limit no longer applies to {}, because -q replaces the list of queues",
             removed.join(", ")
         ));
-    }
-}
-
-/// Fails if the server ignored an option, as older versions do.
-pub fn check_options_applied(
-    requested: &Limit,
-    response: &GetLimitsResponse,
-) -> Result<(), CommandError> {
-    let options = |limit: &Limit| {
-        [
-            ("--smooth", limit.smooth()),
-            ("--count-from-end", limit.count_from_end()),
-            ("--tier", limit.tiers.values().any(|amount| *amount >= 0)),
-        ]
-    };
-    let applied = response.limits.iter().flat_map(options);
-    let mut pairs = options(requested).into_iter().zip(applied);
-    match pairs.find(|((_, is_requested), (_, is_applied))| *is_requested && !is_applied) {
-        Some(((flag, _), _)) => Err(CommandError::Failed(format!(
-            "the server set the limit, but ignored {flag}\nhint: upgrade the server"
-        ))),
-        None => Ok(()),
     }
 }

@@ -12,7 +12,7 @@ use crate::proto::v1alpha1::{Cause, GetOverviewResponse, Incident};
 const MAX_CAUSES: usize = 3;
 
 /// Formats a paragraph for each incident with its largest causes, or a line stating that there are none. Returns an
-/// empty string for an older server, which doesn't report incidents.
+/// empty string if the node has not scanned any tasks yet.
 pub fn format_incidents(response: &GetOverviewResponse) -> String {
     let incidents = &response.incidents;
     let go_on = incidents.iter().any(|incident| incident.until == 0);

@@ -124,9 +124,7 @@ fn format_archive(status: &ArchiveStatus) -> String {
     let is_over_limit = status.max_bytes > 0 && status.bytes > status.max_bytes;
     let cause = match (status.is_trimmed, is_over_limit) {
         (true, _) => " (limited by --max-archive, except in queues with their own retention)",
-        (false, true) => {
-            " (explicit retention settings override --max-archive, which also requires cluster version 5)"
-        }
+        (false, true) => " (explicit retention settings override --max-archive)",
         (false, false) => "",
     };
     format!(

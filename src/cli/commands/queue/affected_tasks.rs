@@ -3,7 +3,6 @@
 use corndogs_console::CommandError;
 
 use crate::cli::connection::client::{ClientFlags, TaskService};
-use crate::clock;
 use crate::proto::v1alpha1::{
     GetQueueRequest, GetQueueResponse, ListTasksRequest, ListedTask, TaskFilter,
 };
@@ -53,12 +52,8 @@ pub async fn get_queue(
 
 /// A timestamp before the server's time, from which this machine's clock may differ.
 pub fn ago(queue: &GetQueueResponse, seconds: i64) -> i64 {
-    let now_ns = match queue.read_at {
-        0 => clock::wall_ns(),
-        read_at => read_at,
-    };
     let length_ns = seconds.saturating_mul(1_000_000_000);
-    now_ns.saturating_sub(length_ns).max(1)
+    queue.read_at.saturating_sub(length_ns).max(1)
 }
 
 pub fn count(tasks: usize, has_more: bool, kind: &str) -> Option<String> {

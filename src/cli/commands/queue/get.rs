@@ -90,7 +90,7 @@ impl GetQueue {
             queue: self.queue.clone(),
             ..GetOverviewRequest::default()
         };
-        // An older server rejects this call, or returns other queues too.
+        // The caller may lack the role for this call.
         let overview = self.client.read(request, TaskService::get_overview).await;
         let mut queues = overview.unwrap_or_default().queues.into_iter();
         let details = QueueDetails {

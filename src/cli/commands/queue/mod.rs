@@ -5,7 +5,6 @@ mod counts;
 mod display;
 mod flags;
 mod get;
-mod legacy_rate_limit;
 mod list;
 mod pause;
 mod pause_target;

@@ -19,14 +19,6 @@ impl PauseTarget {
         functions.chain(states.map(|it| Self::State(it.state.clone())))
     }
 
-    /// The function and state that a request pauses.
-    pub fn requested_parts(request: &SetQueueRequest) -> impl Iterator<Item = Self> {
-        let function = request.pause_function.iter().filter(|it| it.paused);
-        let function = function.map(|it| Self::Function(it.function.clone()));
-        let state = request.pause_state.iter().filter(|it| it.paused);
-        function.chain(state.map(|it| Self::State(it.state.clone())))
-    }
-
     pub fn noun(&self) -> &'static str {
         match self {
             Self::Queue => "queue",
@@ -46,7 +38,6 @@ impl PauseTarget {
         self.request(queue, false, 0, None)
     }
 
-    /// A part's request leaves `paused` unset, or an earlier server would pause the whole queue.
     pub fn request(
         self,
         queue: String,

@@ -48,7 +48,7 @@ pub fn named_limit(queue: &str, rate: RateLimit) -> Limit {
     }
 }
 
-/// Returns all named limits, or none if the server does not support them or the caller may not read them.
+/// Returns all named limits, or none if the caller may not read them.
 pub async fn fetch_queue_limits(client: &ClientFlags) -> Vec<Limit> {
     let response = fetch_limits(client, String::new(), 0).await;
     response.unwrap_or_default().limits

@@ -7,10 +7,7 @@ use super::affected_tasks::{ago, count, get_queue, list_tasks};
 use crate::cli::connection::client::ClientFlags;
 use crate::cli::flags::confirmation::{ConfirmationFlag, confirm};
 use crate::cli::flags::filter::DEAD;
-use crate::clock;
-use crate::proto::v1alpha1::{
-    DefaultRetention, GetQueueResponse, QueueSettings, SetQueueRequest, TaskFilter,
-};
+use crate::proto::v1alpha1::{GetQueueResponse, QueueSettings, SetQueueRequest, TaskFilter};
 
 /// Fails if the request would delete something now, unless a person at a terminal agrees.
 pub(super) async fn confirm_deletions(
@@ -54,7 +51,7 @@ pub async fn deletions(
     new: &QueueSettings,
 ) -> Result<Vec<String>, CommandError> {
     let own = old.settings.clone().unwrap_or_default();
-    let default = fetch_default(client, old, new).await;
+    let default = old.default_retention.unwrap_or_default();
     let resolve = |new: i64, default: i64| if new == 0 { default } else { new.max(0) };
     let forever_if_zero = |seconds| if seconds == 0 { i64::MAX } else { seconds };
     let archive = [old.retention, resolve(new.retention, default.retention)].map(forever_if_zero);
@@ -80,33 +77,6 @@ pub async fn deletions(
         }));
     }
     Ok(effects)
-}
-
-/// Servers before 0.7.0 show their defaults only in a queue without settings. Unknown ones are assumed to be the shortest.
-async fn fetch_default(
-    client: &ClientFlags,
-    old: &GetQueueResponse,
-    new: &QueueSettings,
-) -> DefaultRetention {
-    if let Some(default) = old.default_retention {
-        return default;
-    }
-    let plain = get_queue(client, &clock::random_uuid().to_string(), 0).await;
-    let plain = plain.map_or((1, 0), |plain| (plain.retention, plain.payload_retention));
-    let own = old.settings.as_ref().unwrap_or(new);
-    DefaultRetention {
-        retention: if own.retention == 0 {
-            old.retention
-        } else {
-            plain.0
-        },
-        payload_retention: if own.payload_retention == 0 {
-            old.payload_retention
-        } else {
-            plain.1
-        },
-        is_archive_full: false,
-    }
 }
 
 /// Counts the dead or finished tasks that a retention of `before` seconds keeps, and one of `after` does not.

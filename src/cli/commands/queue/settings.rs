@@ -3,15 +3,15 @@
 use clap::Args;
 use corndogs_console::CommandError;
 use corndogs_console::notice::print_note;
-use corndogs_protocol::queue_settings::{OFF, SCALARS};
+use corndogs_protocol::queue_settings::SCALARS;
 use serde::Serialize;
 
-use super::display::{format_settings, setting_key};
+use super::display::format_settings;
 use super::flags::SettingFlags;
 use super::pause_target::PauseTarget;
-use super::{legacy_rate_limit, rate_limit, retention};
+use super::{rate_limit, retention};
 use crate::cli::commands::limit::add_key_hint;
-use crate::cli::connection::client::{MutationFlags, TaskService, unsupported_flag};
+use crate::cli::connection::client::{MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::flags::confirmation::ConfirmationFlag;
 use crate::cli::output::command_result::CommandOutput;
@@ -21,7 +21,6 @@ use crate::proto::v1alpha1::{
     GetQueueRequest, GetQueueResponse, Limit, QueueSettings, RateLimit, RetryBackoff,
     SetQueueRequest,
 };
-use crate::version;
 
 /// Set a queue's rate limit, concurrency limit, retries and more
 ///
@@ -50,16 +49,16 @@ impl SetQueue {
             false => None,
         };
         let rate = self.settings.rate_limit;
-        let request = self
+        let mut request = self
             .settings
             .into_request(self.queue, old.and_then(|old| old.default_retry_backoff))?;
         if !self.confirmation.yes {
             retention::confirm_deletions(&self.client.client, &request, &self.confirmation).await?;
         }
-        match rate {
-            Some(rate) => update_with_rate_limit(request, rate, &self.client).await,
-            None => update_settings(request, &[], &self.client).await,
-        }
+        request.rate_limit = rate;
+        let limit = rate.filter(|rate| rate.amount > 0);
+        let limit = limit.map(|rate| rate_limit::named_limit(&request.queue, rate));
+        update_settings(request, limit.as_slice(), &self.client).await
     }
 }
 
@@ -78,7 +77,7 @@ pub async fn reset_settings(
         default_retry_backoff: old.default_retry_backoff.map(|_| RetryBackoff::default()),
         weights: old.weights.keys().map(|group| (group.clone(), 0)).collect(),
         order_by: vec![String::new(); old.order_by.len().min(1)],
-        rate_limit: current.accepts_rate_limit.then(RateLimit::default),
+        rate_limit: Some(RateLimit::default()),
         ..SetQueueRequest::default()
     };
     for setting in SCALARS
@@ -93,10 +92,6 @@ pub async fn reset_settings(
     for part in PauseTarget::paused_parts(&old) {
         let request = part.resume_request(queue.clone());
         client.mutate(request, TaskService::set_queue).await?;
-    }
-    if !current.accepts_rate_limit {
-        let saved = async |_: &[Limit]| Ok(CommandOutput::from_text(String::new()));
-        legacy_rate_limit::apply(client, &queue, RateLimit::default(), saved).await?;
     }
     Ok(old)
 }
@@ -120,25 +115,6 @@ pub async fn get_queue(
     client.client.read(request, TaskService::get_queue).await
 }
 
-async fn update_with_rate_limit(
-    mut request: SetQueueRequest,
-    rate: RateLimit,
-    client: &MutationFlags,
-) -> Result<CommandOutput, CommandError> {
-    let queue = request.queue.clone();
-    if !get_queue(client, &queue).await?.accepts_rate_limit {
-        request.max_claims_per_s = request
-            .max_claims_per_s
-            .filter(|claims| *claims > 0)
-            .or(Some(OFF));
-        let set_queue = async |limits: &[Limit]| update_settings(request, limits, client).await;
-        return legacy_rate_limit::apply(client, &queue, rate, set_queue).await;
-    }
-    request.rate_limit = Some(rate);
-    let limit = (rate.amount > 0).then(|| rate_limit::named_limit(&queue, rate));
-    update_settings(request, limit.as_slice(), client).await
-}
-
 pub async fn update_settings(
     request: SetQueueRequest,
     limits: &[Limit],
@@ -147,7 +123,6 @@ pub async fn update_settings(
     let changed = client.mutate(request.clone(), TaskService::set_queue).await;
     let response = changed.map_err(add_key_hint)?;
     let settings = response.settings.as_ref();
-    check_saved(&request, settings)?;
     let answer = client.render(&SavedSettings { settings, limits }, |_| {
         let limits = limits.iter().map(rate_limit::describe_limit);
         let limits = limits.map(|limit| format_section("limits", &limit));
@@ -165,34 +140,6 @@ pub async fn update_settings(
         Some(note) => answer.with_note(note),
         None => answer,
     })
-}
-
-/// An earlier server ignores the settings that it doesn't know.
-pub fn check_saved(
-    request: &SetQueueRequest,
-    saved: Option<&QueueSettings>,
-) -> Result<(), CommandError> {
-    for part in PauseTarget::requested_parts(request) {
-        if !part.is_paused(saved) {
-            return Err(unsupported_flag(&format!("--{}", part.noun())));
-        }
-    }
-    for setting in SCALARS
-        .iter()
-        .filter(|setting| setting.gate.since > version::FIRST)
-    {
-        let given = setting
-            .request
-            .get(request)
-            .map(|value| setting.to_stored(value));
-        if given.is_some() && given != saved.map(|saved| setting.response.get(saved)) {
-            let flag = setting_key(setting).replace('_', "-");
-            return Err(CommandError::Failed(format!(
-                "the server ignored --{flag}\nhint: upgrade the server"
-            )));
-        }
-    }
-    Ok(())
 }
 
 fn idle_setting_note(settings: &QueueSettings) -> Option<&'static str> {

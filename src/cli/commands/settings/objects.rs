@@ -70,7 +70,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Takes the queues' rate limits from `limits`, because earlier servers don't report them with the queues.
+    /// Takes the queues' rate limits from `limits`.
     pub fn new(queues: impl IntoIterator<Item = QueueSettings>, limits: Vec<Limit>) -> Self {
         let mut settings = Self::default();
         for queue in queues {
@@ -229,9 +229,6 @@ pub async fn check_schedule(
             Err(status) => Err(match status.code() {
                 Code::InvalidArgument | Code::FailedPrecondition => {
                     escape_control(status.message())
-                }
-                Code::Unimplemented => {
-                    "the server cannot validate schedules; upgrade it".to_owned()
                 }
                 _ => return Err(status),
             }),

@@ -353,7 +353,7 @@ impl ShowHistory {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
         let mut functions = Vec::new();
         if self.function.is_some() {
-            // An older server would ignore the function and show all tasks. It rejects this call.
+            // For a suggestion, if the function is misspelled.
             let request = GetFunctionsRequest {
                 queue: self.queue.clone(),
                 ..GetFunctionsRequest::default()

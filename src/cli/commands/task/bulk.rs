@@ -5,15 +5,12 @@ use std::cell::Cell;
 use clap::Args;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_control;
-use corndogs_console::notice::print_note;
 use corndogs_server::api::wire::bulk_requests::has_condition;
 
 use super::bulk_operation::{BulkOptions, BulkReport, BulkSelection};
 use super::celery;
-use super::placement::{PlacementFlags, update_tasks};
-use super::requeue::requeue_delayed;
-use super::state_names::{RETRYING, SCHEDULED, selects_only, supports_statuses};
-use super::steps::fetch_steps;
+use super::placement::PlacementFlags;
+use super::state_names::{RETRYING, SCHEDULED};
 use crate::cli::commands::audit::OperationKind;
 use crate::cli::connection::client::{MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue;
@@ -24,13 +21,6 @@ use crate::cli::output::terminal::is_terminal;
 use crate::config::value::parse_seconds;
 use crate::proto::v1alpha1::{
     CancelTasksRequest, RequeueTasksRequest, TaskFilter, UpdateTasksRequest,
-};
-use crate::store::rows::Statuses;
-
-const REQUEUE: OperationKind = OperationKind {
-    call: "RequeueTasks",
-    done: "requeued",
-    spares_waiting: false,
 };
 
 /// The tasks that a bulk operation changes, and its options.
@@ -219,10 +209,6 @@ pub struct RequeueTasks {
 
 impl RequeueTasks {
     pub async fn run(mut self) -> Result<CommandOutput, CommandError> {
-        if self.from_step.is_some() {
-            // An older server would ignore the step and requeue the tasks. It rejects this call.
-            fetch_steps(&self.client.client, &uuid::Uuid::nil().to_string()).await?;
-        }
         let request = RequeueTasksRequest {
             target: None,
             new_state: self.new_state,
@@ -242,26 +228,12 @@ impl RequeueTasks {
                 _ if self.run_now => &[SCHEDULED],
                 _ if !keeps_states => &[],
                 Some(true) => &[SCHEDULED, RETRYING],
-                _ if !supports_statuses(&self.client.client, &filter.queue).await? => {
-                    print_note("retrying tasks are skipped until all nodes are upgraded");
-                    &[]
-                }
                 _ if tasks.reach.include_in_flight || filter.is_in_flight() => {
                     &[DEAD, RETRYING, "running"]
                 }
                 _ => &[DEAD, RETRYING],
             };
             filter.statuses = statuses.iter().map(|name| (*name).to_owned()).collect();
-        }
-        if keeps_states
-            && selects_only(filter, Statuses::TIMED)
-            && !supports_statuses(&self.client.client, &filter.queue).await?
-        {
-            let call = async |target: Option<_>| {
-                let done = requeue_delayed(&self.client, target.unwrap_or_default());
-                done.await.map(BulkReport::from)
-            };
-            return tasks.execute(&self.client, REQUEUE, call).await;
         }
         requeue(&self.client, tasks, request).await
     }
@@ -275,13 +247,13 @@ pub async fn requeue(
 ) -> Result<CommandOutput, CommandError> {
     let runs_early = is_terminal() && tasks.filter.statuses == [SCHEDULED];
     let deed = OperationKind {
+        call: "RequeueTasks",
         done: if runs_early {
             "set to run now"
         } else {
-            REQUEUE.done
+            "requeued"
         },
         spares_waiting: request.new_state.is_empty(),
-        ..REQUEUE
     };
     let call = async |target| {
         let request = RequeueTasksRequest {
@@ -338,7 +310,7 @@ impl UpdateTasks {
                 target,
                 ..change.clone()
             };
-            let done = update_tasks(&self.client, request);
+            let done = self.client.mutate(request, TaskService::update_tasks);
             done.await.map(BulkReport::from)
         };
         let deed = OperationKind {

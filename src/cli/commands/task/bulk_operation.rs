@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::bulk_failover;
 use super::list_and_history::fetch_matching;
 use super::no_op_reasons::explain_bulk_no_op;
-use super::state_names::{self, has_due_time, is_finished, selects_only};
+use super::state_names::{self, has_due_time, is_finished};
 use crate::cli::commands::audit::{self, OperationKind};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue::has_had_state;
@@ -25,7 +25,6 @@ use crate::proto::v1alpha1::{
     Act, BulkTarget, CancelTasksResponse, ListCausesRequest, ListTasksRequest, ListedTask,
     RequeueTasksResponse, TaskFilter, UpdateTasksResponse,
 };
-use crate::store::rows::Statuses;
 
 /// The maximum number of tasks that one call changes. The user can interrupt the command between calls.
 const MAX_TASKS_PER_STEP: i64 = 1000;
@@ -176,7 +175,6 @@ impl BulkSelection {
             filter.is_delayed.get_or_insert(false);
             filter.statuses.clear();
         } else if filter.statuses == ["running"] && filter.is_in_flight != Some(false) {
-            // Earlier cluster versions support this form too.
             filter.is_in_flight = Some(true);
             filter.statuses.clear();
         }
@@ -202,22 +200,7 @@ impl BulkSelection {
                 "--max-tasks, --page-token and --idempotency-key cannot be combined with --arg, --error, --cause or --payload-contains".to_owned(),
             ));
         }
-        if !self.filter.stage.is_empty() {
-            let page = state_names::empty_page(&client.client, &self.filter.queue).await?;
-            state_names::check_stage(&self.filter, &page.capabilities)?;
-        }
-        let mut checked = self.filter.clone();
-        if state_names::needs_statuses(&self.filter)
-            && !state_names::supports_statuses(&client.client, &self.filter.queue).await?
-        {
-            // Before cluster version 6, a node can list by status, but not change by it.
-            let are_delayed = selects_only(&checked, Statuses::DELAYED);
-            if !may_list || !are_delayed || deed.spares_waiting || !checked.unique_key.is_empty() {
-                return Err(state_names::unsupported_error());
-            }
-            checked.statuses.clear();
-            checked.is_delayed = Some(true);
-        }
+        self.check_server(&client.client).await?;
         if self.reach.dry_run {
             let counts = self.count(&client.client, deed.spares_waiting).await?;
             return Ok(render_report(client, &counts, "would change")?
@@ -247,15 +230,42 @@ impl BulkSelection {
             }
         };
         let call = async |target| call(bulk_failover::narrow(target, cutoff)).await;
-        let is_exact = self.cause.is_empty() && self.extra.is_empty() && checked == self.filter;
+        let is_exact = self.cause.is_empty() && self.extra.is_empty();
         let is_over = match is_exact {
             true => self.apply_by_filter(client, &mut progress, call).await?,
-            false => {
-                self.apply_by_listing(client, &checked, &mut progress, call)
-                    .await?
-            }
+            false => self.apply_by_listing(client, &mut progress, call).await?,
         };
         self.summarize(client, &progress.sum, deed, is_over).await
+    }
+
+    /// Fails if the server would ignore a condition that it doesn't know, and so change too many tasks.
+    async fn check_server(&self, client: &ClientFlags) -> Result<(), CommandError> {
+        let filter = &self.filter;
+        let names = [&filter.stage, &filter.unique_key, &self.cause];
+        if filter.statuses.is_empty()
+            && self.extra.is_empty()
+            && names.iter().all(|name| name.is_empty())
+        {
+            // Every server knows the other conditions, and the caller may lack the role to list tasks.
+            return Ok(());
+        }
+        let request = ListTasksRequest {
+            filter: Some(TaskFilter {
+                queue: filter.queue.clone(),
+                uuids: vec![uuid::Uuid::nil().to_string()],
+                ..TaskFilter::default()
+            }),
+            ..ListTasksRequest::default()
+        };
+        let page = client.read(request, TaskService::list_tasks).await?;
+        // The stage is the newest condition. `strict_bulk` is missing during a rolling upgrade from 0.7.0.
+        match page.capabilities.iter().any(|name| name == "stages") {
+            true => Ok(()),
+            false => Err(CommandError::Failed(
+                "the server is too old for this filter; nothing was done\nhint: upgrade all nodes"
+                    .to_owned(),
+            )),
+        }
     }
 
     /// Describes the operation for the audit trail. A cause is described with its queues, as in the dashboard, so that
@@ -271,7 +281,6 @@ impl BulkSelection {
             cause: Some(self.cause.clone()),
             ..ListCausesRequest::default()
         };
-        // An older server returns no causes, or unrelated ones.
         let found = client.read(request, TaskService::list_causes).await;
         let found = found.unwrap_or_default().causes.into_iter();
         let found = found.filter(|one| one.cause == self.cause);
@@ -340,11 +349,10 @@ impl BulkSelection {
     }
 
     /// Like `apply_by_filter`, with a cause or an extra filter. It lists the tasks, and changes each page in one step.
-    /// The step skips the tasks that no longer match `checked`.
+    /// The step skips the tasks that no longer match the filter.
     async fn apply_by_listing(
         &self,
         client: &MutationFlags,
-        checked: &TaskFilter,
         progress: &mut OperationProgress,
         call: impl AsyncFn(Option<BulkTarget>) -> Result<BulkReport, CommandError>,
     ) -> Result<bool, CommandError> {
@@ -371,7 +379,7 @@ impl BulkSelection {
                 target.act = Some(progress.to_operation(continues));
                 target.filter = Some(TaskFilter {
                     uuids,
-                    ..checked.clone()
+                    ..self.filter.clone()
                 });
                 progress.run_step(call(Some(target))).await?;
             }

@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::lookup::TaskLookup;
 use super::state_names::{self, has_due_time, is_finished, resolve_names};
 use super::task_table::format_tasks;
-use crate::cli::connection::client::{ClientFlags, TaskService, unsupported_flag};
+use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_function;
 use crate::cli::connection::watch::WatchFlag;
 use crate::cli::flags::filter::{DEAD, ExtraFilter, FilterFlags};
@@ -21,13 +21,10 @@ use crate::cli::output::command_result::{CommandOutput, OutputFormat, escape_if_
 use crate::cli::output::table::{format_table, header_row, remove_empty_columns};
 use crate::cli::output::text_format::format_run_time;
 use crate::proto::v1alpha1::{
-    GetTaskHistoryRequest, GetTaskHistoryResponse, ListDeadCausesRequest, ListTasksRequest,
-    ListTasksResponse, ListedTask,
+    GetTaskHistoryRequest, GetTaskHistoryResponse, ListTasksRequest, ListTasksResponse, ListedTask,
 };
 use crate::store::rows::is_custom_state;
 
-/// How much of a payload the server searches.
-const SEARCHED_PAYLOAD_BYTES: i64 = 64 << 10;
 const MAX_NOTES: usize = 5;
 
 /// Show a task's attempts, errors and other events
@@ -159,11 +156,6 @@ impl ListTasks {
         filter.is_archived = self.archived.then_some(true);
         filter.or_archived = self.or_archived;
         resolve_names(&self.client, &mut filter, may_translate).await;
-        if matches!(self.sort, Some(Order::SubmitTime | Order::DueTime))
-            && !state_names::supports_statuses(&self.client, &filter.queue).await?
-        {
-            return Err(state_names::unsupported_error());
-        }
         let are_due = !filter.statuses.is_empty()
             && filter.statuses.iter().all(|status| has_due_time(status));
         let order = match self.sort {
@@ -306,13 +298,6 @@ pub fn print_page(
     }
 }
 
-fn filter_queue(request: &ListTasksRequest) -> String {
-    let filter = request.filter.as_ref();
-    filter
-        .map(|filter| filter.queue.clone())
-        .unwrap_or_default()
-}
-
 /// Adds a note that no task matches. An empty list is not a failure, because the queue may not have received its first
 /// task yet.
 async fn with_no_match_note(
@@ -323,38 +308,6 @@ async fn with_no_match_note(
     let filter = request.filter.clone().unwrap_or_default();
     let unknown = unknown_function::unknown_name_message(client, &filter).await;
     answer.with_note(unknown.as_deref().unwrap_or("no task matches"))
-}
-
-/// Fails if the server doesn't support causes. Such a server would ignore the cause in a list request, and list all
-/// tasks.
-pub async fn check_cause_support(
-    client: &ClientFlags,
-    queue: &str,
-    cause: Option<&str>,
-) -> Result<(), CommandError> {
-    if cause.is_none_or(str::is_empty) {
-        return Ok(());
-    }
-    let request = ListDeadCausesRequest {
-        queue: queue.to_owned(),
-        max_causes: 1,
-        ..ListDeadCausesRequest::default()
-    };
-    client
-        .read(request, TaskService::list_dead_causes)
-        .await
-        .map(drop)
-}
-
-/// Fails if a page comes from an older node, which has ignored the arguments and selected more tasks.
-pub fn check_argument_search(
-    arguments: &[String],
-    capabilities: &[String],
-) -> Result<(), CommandError> {
-    match arguments.is_empty() || capabilities.iter().any(|name| name == "argument_search") {
-        true => Ok(()),
-        false => Err(unsupported_flag("--arg")),
-    }
 }
 
 /// Fetches one page of tasks.
@@ -373,12 +326,7 @@ pub async fn fetch_task_page(
         };
         request.filter.get_or_insert_default().statuses = vec![scope.to_owned()];
     }
-    let page = client.read(request, TaskService::list_tasks).await?;
-    state_names::check_stage(&filter, &page.capabilities)?;
-    if state_names::needs_statuses(&filter) && !state_names::is_applied(&filter, &page) {
-        return Err(state_names::unsupported_error());
-    }
-    Ok(page)
+    client.read(request, TaskService::list_tasks).await
 }
 
 /// Fetches one page of the tasks that also match `extra`. Skips empty pages.
@@ -408,23 +356,7 @@ pub async fn fetch_filtered_page(
     request.payload_part.clone_from(&extra.payload_part);
     request.arguments.clone_from(&extra.arguments);
     request.cause = request.cause.take().or_else(|| extra.cause.clone());
-    if request.page_token.is_empty() {
-        check_cause_support(client, &filter_queue(&request), extra.cause.as_deref()).await?;
-    }
-    let hides_payload = !request.with_payload && !extra.payload_part.is_empty();
-    if hides_payload {
-        (request.with_payload, request.max_payload_bytes) = (true, SEARCHED_PAYLOAD_BYTES);
-    }
-    let mut page = fetch_task_page(client, request).await?;
-    check_argument_search(&extra.arguments, &page.capabilities)?;
-    page.tasks.retain(|listed| extra.matches(listed));
-    if hides_payload {
-        for listed in &mut page.tasks {
-            listed.framework = None;
-            listed.task.iter_mut().for_each(|task| task.payload.clear());
-        }
-    }
-    Ok(page)
+    fetch_task_page(client, request).await
 }
 
 fn format_json_lines(tasks: &[impl Serialize]) -> Result<String, CommandError> {

@@ -140,12 +140,7 @@ impl Reader<'_> {
             attempt,
             from_offset,
         };
-        let refusals = [
-            Code::Unimplemented,
-            Code::FailedPrecondition,
-            Code::PermissionDenied,
-            Code::Unauthenticated,
-        ];
+        let refusals = [Code::PermissionDenied, Code::Unauthenticated];
         let call =
             async |service: &mut TaskService, request: Request<ReadTaskLogsRequest>| match service
                 .read_task_logs(request)
@@ -155,21 +150,12 @@ impl Reader<'_> {
                 other => other.map(|response| response.map(Ok)),
             };
         let response = self.client.read(request, call).await?;
-        Ok(response.map_err(|status| match status.code() {
-            Code::PermissionDenied | Code::Unauthenticated => {
-                format!("logs cannot be read: {}", format_status(&status))
-            }
-            _ => "the server stores no logs until it is upgraded".to_owned(),
-        }))
+        Ok(response.map_err(|status| format!("logs cannot be read: {}", format_status(&status))))
     }
 
     async fn explain_absence(&self) -> Result<String, CommandError> {
         let response = self.read(self.attempt.unwrap_or(0), i64::MAX).await?;
-        Ok(match response.unwrap_or_default().absence.as_str() {
-            // Servers before 0.7.0 give no reason.
-            "" => "workers store logs only with CORNDOGS_TASK_LOGS=failed or all".to_owned(),
-            absence => escape_control(absence),
-        })
+        Ok(escape_control(&response.unwrap_or_default().absence))
     }
 
     /// Reads the text that has not been shown yet, oldest attempt first.

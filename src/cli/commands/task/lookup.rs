@@ -6,7 +6,7 @@ use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_name, shell_quote};
 use corndogs_console::notice::print_note;
 
-use super::state_names::{is_finished, supports_statuses, unsupported_error};
+use super::state_names::is_finished;
 use crate::cli::connection::client::{ClientFlags, FrameworkService, TaskService};
 use crate::cli::flags::task_ref::TaskId;
 use crate::cli::output::text_format::CELERY_ID;
@@ -62,19 +62,11 @@ async fn find_by_key(client: &ClientFlags, queue: &str, key: &str) -> Result<Tas
         queue: queue.to_owned(),
         ..GetTaskRequest::default()
     };
-    let found = client.read(request, TaskService::get_task).await;
-    let task = match found.map(|found| found.task.filter(|_| !found.status.is_empty())) {
-        Ok(Some(task)) => task,
-        _ if matches!(supports_statuses(client, queue).await, Ok(false)) => {
-            return Err(unsupported_error());
-        }
-        Err(error) => return Err(error),
-        Ok(None) => {
-            return Err(CommandError::Failed(format!(
-                "task not found: no task with the unique key {} is live or still in the archive",
-                escape_name(key)
-            )));
-        }
+    let Some(task) = client.read(request, TaskService::get_task).await?.task else {
+        return Err(CommandError::Failed(format!(
+            "task not found: no task with the unique key {} is live or still in the archive",
+            escape_name(key)
+        )));
     };
     // A producer may get a task without being authorized to list any.
     let others = list_some(
@@ -231,7 +223,6 @@ async fn find_by_celery_id(
     let request = FindTasksRequest {
         ids: vec![id.to_owned()],
     };
-    // An older server lacks this call.
     let indexed = client.read(request, FrameworkService::find_tasks).await;
     let indexed = indexed.unwrap_or_default().tasks.into_iter();
     let indexed =

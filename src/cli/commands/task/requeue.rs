@@ -1,7 +1,5 @@
 //! `corndogs task requeue` and `task run-now`, for one task.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
 use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_control, escape_name};
@@ -98,7 +96,7 @@ impl RequeueTask {
                 ));
             }
         }
-        let starts_early = is_scheduled(&listed);
+        let starts_early = listed.status == SCHEDULED;
         let moves_back = listed.status == "waiting" && is_displaced(client, &uuid).await?;
         let request = build_request(listed, self.include_in_flight || self.dry_run, moves_back);
         let mut request = request.map_err(CommandError::Failed)?;
@@ -139,14 +137,6 @@ impl RequeueTask {
             let task = r.task.iter().map(format_task);
             task.chain(dropped.iter().map(format_dropped)).collect()
         })
-    }
-}
-
-fn is_scheduled(listed: &ListedTask) -> bool {
-    match (listed.status.as_str(), &listed.task) {
-        // An older server reports no status.
-        ("", Some(task)) => listed.is_delayed && task.attempt == 0 && task.not_before != 0,
-        (status, _) => status == SCHEDULED,
     }
 }
 
@@ -195,60 +185,6 @@ fn build_request(
         ..BulkTarget::default()
     });
     Ok(request)
-}
-
-/// One step of a bulk operation that makes delayed tasks claimable. Before cluster version 6, the request must name the
-/// task's state and auto target state, so this makes one call for each such pair.
-pub async fn requeue_delayed(
-    client: &MutationFlags,
-    mut target: BulkTarget,
-) -> Result<RequeueTasksResponse, CommandError> {
-    let filter = target.filter.take().unwrap_or_default();
-    let request = ListTasksRequest {
-        filter: Some(filter.clone()),
-        page_size: match target.max_tasks.take() {
-            None => 1000,
-            Some(most) => i32::try_from(most).unwrap_or(i32::MAX),
-        },
-        page_token: std::mem::take(&mut target.page_token),
-        ..ListTasksRequest::default()
-    };
-    let page = fetch_task_page(&client.client, request).await?;
-    let mut groups: BTreeMap<_, Vec<String>> = BTreeMap::new();
-    for task in page.tasks.into_iter().filter_map(|listed| listed.task) {
-        let states = (task.current_state, task.auto_target_state);
-        groups.entry(states).or_default().push(task.uuid);
-    }
-    if groups.is_empty() {
-        // This call changes nothing, but lets the audit trail see the end of the operation.
-        groups.insert(Default::default(), vec![uuid::Uuid::nil().to_string()]);
-    }
-    let may_continue = !page.next_page_token.is_empty() || !filter.uuids.is_empty();
-    let mut sum = RequeueTasksResponse {
-        next_page_token: page.next_page_token,
-        ..RequeueTasksResponse::default()
-    };
-    while let Some(((new_state, auto_target_state), uuids)) = groups.pop_first() {
-        let mut target = target.clone();
-        target.filter = Some(TaskFilter {
-            uuids,
-            current_state: new_state.clone(),
-            ..filter.clone()
-        });
-        if let Some(act) = &mut target.act {
-            act.continues = !groups.is_empty() || (act.continues && may_continue);
-        }
-        let request = RequeueTasksRequest {
-            target: Some(target),
-            new_state,
-            auto_target_state,
-            from_step: String::new(),
-        };
-        let done = client.mutate(request, TaskService::requeue_tasks).await?;
-        sum.matched += done.matched;
-        sum.changed += done.changed;
-    }
-    Ok(sum)
 }
 
 /// The server names the holder of the task's unique key only in the task's last error.

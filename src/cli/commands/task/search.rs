@@ -13,7 +13,7 @@ use corndogs_console::timestamp::format_timestamp;
 use super::list_and_history::{add_notes, fetch_filtered_page, print_page, with_search_notes};
 use super::state_names::resolve_names;
 use super::task_table::format_tasks;
-use crate::cli::connection::client::{ClientFlags, unsupported_flag};
+use crate::cli::connection::client::ClientFlags;
 use crate::cli::flags::filter::{ExtraFilter, FilterFlags};
 use crate::cli::flags::request_fields::PageFlags;
 use crate::cli::output::command_result::CommandOutput;
@@ -112,10 +112,7 @@ impl Search {
 
     async fn next_page(&mut self, client: &ClientFlags) -> Result<ListTasksResponse, CommandError> {
         let mut page = fetch_filtered_page(client, self.request.clone(), &self.extra).await?;
-        // An older node has ignored the query, and listed other tasks.
-        let progress = page
-            .progress
-            .ok_or_else(|| unsupported_flag("task search"))?;
+        let progress = page.progress.unwrap_or_default();
         self.progress.searched_tasks += progress.searched_tasks;
         self.progress.reached_time = progress.reached_time;
         self.has_found |= !page.tasks.is_empty();

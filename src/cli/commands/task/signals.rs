@@ -56,7 +56,7 @@ impl SignalTask {
     }
 }
 
-/// Returns the uuid of a signal's task. Older servers reject the call.
+/// Returns the uuid of a signal's task.
 async fn resolve_uuid(
     client: &ClientFlags,
     signal: &SignalTaskRequest,
@@ -124,8 +124,6 @@ impl WakeTask {
             ends_wait: true,
             ..SignalTaskRequest::default()
         };
-        // An older server would ignore `ends_wait`, and write an empty signal.
-        resolve_uuid(client, &request).await?;
         let response = self
             .client
             .mutate(request, TaskService::signal_task)

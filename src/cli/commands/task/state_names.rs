@@ -2,16 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use corndogs_console::CommandError;
 use corndogs_console::escape::escape_name;
 use corndogs_console::notice::print_note;
 
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_queue::has_had_state;
 use crate::cli::flags::filter::DEAD;
-use crate::proto::v1alpha1::{
-    GetQueueAndStateCountsRequest, ListTasksRequest, ListTasksResponse, TaskFilter,
-};
+use crate::proto::v1alpha1::{GetQueueAndStateCountsRequest, TaskFilter};
 use crate::store::rows::{Status, Statuses};
 
 /// The most states that a note lists.
@@ -33,70 +30,6 @@ pub fn has_due_time(status: &str) -> bool {
 
 pub fn is_finished(status: &str) -> bool {
     Statuses::FINISHED.iter().any(|one| one.name() == status)
-}
-
-/// Whether the filter has statuses, and all of them are in the set.
-pub fn selects_only(filter: &TaskFilter, set: Statuses) -> bool {
-    let is_in_set = |name: &String| set.iter().any(|one| one.name() == name);
-    !filter.statuses.is_empty() && filter.statuses.iter().all(is_in_set)
-}
-
-fn has_statuses(page: &ListTasksResponse) -> bool {
-    page.capabilities.iter().any(|name| name == "task_statuses")
-}
-
-/// Whether the server applies a filter's statuses and unique key. An older one ignores them, and selects more tasks.
-pub async fn supports_statuses(client: &ClientFlags, queue: &str) -> Result<bool, CommandError> {
-    Ok(has_statuses(&empty_page(client, queue).await?))
-}
-
-/// Fails if a server with these capabilities ignores the filter's stage, and so selects more tasks.
-pub fn check_stage(filter: &TaskFilter, capabilities: &[String]) -> Result<(), CommandError> {
-    match filter.stage.is_empty() || capabilities.iter().any(|name| name == "stages") {
-        true => Ok(()),
-        false => Err(CommandError::Failed(
-            "the server cannot select tasks by stage; nothing was done\nhint: upgrade all nodes"
-                .to_owned(),
-        )),
-    }
-}
-
-/// A page without tasks, for its capabilities.
-pub async fn empty_page(
-    client: &ClientFlags,
-    queue: &str,
-) -> Result<ListTasksResponse, CommandError> {
-    let request = ListTasksRequest {
-        filter: Some(TaskFilter {
-            queue: queue.to_owned(),
-            uuids: vec![uuid::Uuid::nil().to_string()],
-            ..TaskFilter::default()
-        }),
-        ..ListTasksRequest::default()
-    };
-    client.read(request, TaskService::list_tasks).await
-}
-
-/// Whether a page is correct for a filter that needs statuses. A node lists by status before its cluster is upgraded.
-pub fn is_applied(filter: &TaskFilter, page: &ListTasksResponse) -> bool {
-    has_statuses(page)
-        || match page.tasks.first() {
-            Some(listed) => !listed.status.is_empty(),
-            None => {
-                filter.unique_key.is_empty()
-                    && !filter.statuses.iter().any(|status| is_finished(status))
-            }
-        }
-}
-
-pub fn needs_statuses(filter: &TaskFilter) -> bool {
-    !filter.statuses.is_empty() || !filter.unique_key.is_empty()
-}
-
-pub fn unsupported_error() -> CommandError {
-    CommandError::Failed(
-        "the server cannot select tasks by status or unique key, or sort them; nothing was done\nhint: upgrade all nodes, or use --state dead, --in-flight, --delayed or --archived".to_owned(),
-    )
 }
 
 /// Puts each name into the field that it belongs to, and gives statuses their documented names.
@@ -125,7 +58,7 @@ pub async fn resolve_names(client: &ClientFlags, filter: &mut TaskFilter, may_be
     filter.statuses = names
         .flat_map(|name| parse_status(&name).unwrap_or(vec![name]))
         .collect();
-    // Older servers support this form too.
+    // The commands for dead tasks use this form too.
     if filter.statuses == [DEAD] && filter.current_state.is_empty() {
         filter.current_state = filter.statuses.remove(0);
     }

@@ -114,15 +114,7 @@ pub async fn preview_rewind(
             escape_name(name)
         )));
     }
-    let mut names: Vec<String> = response.steps.into_iter().map(|step| step.name).collect();
-    // An older server has no dry run, and discards all later steps.
-    if let Some(first) = names.iter().position(|known| known == name) {
-        return Ok(DroppedSteps {
-            names: names.split_off(first),
-            canceled_children: Vec::new(),
-        });
-    }
-
+    let names: Vec<String> = response.steps.into_iter().map(|step| step.name).collect();
     let shown = escape_name(name);
     let problem = match response.waits.iter().any(|wait| wait.name == name) {
         true => format!("{shown} has no value yet\nhint: end the wait with `corndogs task wake`"),

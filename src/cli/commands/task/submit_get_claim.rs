@@ -194,12 +194,9 @@ fn task_fields(response: &GetTaskResponse) -> Vec<(&'static str, String)> {
         return Vec::new();
     };
     let mut fields = text_format::task_fields(task);
-    // An older server reports no status.
-    if !response.status.is_empty() {
-        fields.insert(2, ("status", escape_control(&response.status)));
-        if is_terminal() && !response.has_custom_state {
-            fields.retain(|(name, _)| !name.ends_with("_state"));
-        }
+    fields.insert(2, ("status", escape_control(&response.status)));
+    if is_terminal() && !response.has_custom_state {
+        fields.retain(|(name, _)| !name.ends_with("_state"));
     }
     // A framework's own options limit and delay its retries.
     let is_frameworks = response.framework.is_some() || task.metadata.contains_key(SIDEKIQ_JID);

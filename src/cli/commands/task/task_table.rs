@@ -65,14 +65,16 @@ fn insert_stages(rows: &mut [Vec<String>], at: usize, tasks: &[ListedTask]) {
 
 fn task_row(listed: &ListedTask, with_payload: bool) -> Option<Vec<String>> {
     let task = listed.task.as_ref()?;
-    // An older server reports no status.
-    let shows_state = listed.has_custom_state || listed.status.is_empty();
     let is_blocked = listed.status == "blocked";
     let mut row = vec![
         escape_control(&task.uuid),
         escape_name(&task.queue),
         escape_control(&listed.status),
-        escape_name(if shows_state { &task.current_state } else { "" }),
+        escape_name(if listed.has_custom_state {
+            &task.current_state
+        } else {
+            ""
+        }),
         escape_control(task.metadata.get(FUNCTION_KEY).map_or("", String::as_str)),
         escape_name(&task.unique_key),
         format_relative(task.update_time),

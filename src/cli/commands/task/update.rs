@@ -3,17 +3,15 @@
 use clap::Args;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_control;
-use corndogs_console::notice::print_note;
 
 use super::lookup::resolve_id;
 use super::no_op_reasons::explain_if_unchanged;
-use super::placement::{PlacementFlags, update_tasks};
+use super::placement::PlacementFlags;
 use super::submit_get_claim::format_optional_task;
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::flags::payload::PayloadFlags;
 use crate::cli::flags::task_ref::{TaskRef, TaskTarget};
 use crate::cli::output::command_result::CommandOutput;
-use crate::cli::output::text_format::CELERY_ID;
 use crate::config::value::parse_seconds;
 use crate::proto::v1alpha1::{
     BulkTarget, GetTaskRequest, Task, TaskFilter, UpdateTaskResponse, UpdateTasksRequest,
@@ -66,7 +64,6 @@ impl UpdateTask {
         let client = &self.client.client;
         named.uuid = resolve_id(client, &named.queue, named.uuid).await?;
         crate::cli::connection::unknown_queue::warn_if_unused(client, &change.new_queue).await;
-        let has_payload = change.payload.is_some();
         let changes = change != UpdateTasksRequest::default();
         if changes {
             let filter = TaskFilter {
@@ -85,7 +82,10 @@ impl UpdateTask {
                 target: Some(target),
                 ..change
             };
-            let done = update_tasks(&self.client, request).await?;
+            let done = self
+                .client
+                .mutate(request, TaskService::update_tasks)
+                .await?;
             if let Some(reason) = done.skipped.keys().next() {
                 let (done, reason) = (self.placement.done(), escape_control(reason));
                 return Err(CommandError::Failed(format!(
@@ -103,12 +103,6 @@ impl UpdateTask {
             ..Default::default()
         };
         let found = client.read(request, TaskService::get_task).await?;
-        let is_celery = |task: &Task| task.metadata.contains_key(CELERY_ID);
-        if has_payload && found.framework.is_none() && found.task.iter().any(is_celery) {
-            print_note(
-                "this older server replaced the whole Celery message, including its chain and chord",
-            );
-        }
         let is_meant =
             |task: &Task| changes || (!found.is_archived && matches_task_ref(task, &named));
         render_update(client, found.task.filter(is_meant), &named).await

@@ -7,9 +7,8 @@ use crate::cli::output::terminal::is_terminal;
 use crate::proto::v1alpha1::{WaitReason, Waiting};
 
 pub fn format_reasons(waiting: &Waiting) -> String {
-    let reasons: Vec<String> = match waiting.reasons.is_empty() {
-        true => older_server_fields(waiting),
-        false if is_terminal() => waiting.reasons.iter().map(format_reason).collect(),
+    let reasons: Vec<String> = match is_terminal() {
+        true => waiting.reasons.iter().map(format_reason).collect(),
         false => piped_reasons(waiting),
     };
     escape_control(&reasons.join("; "))
@@ -47,26 +46,4 @@ fn piped_reasons(waiting: &Waiting) -> Vec<String> {
         released.unwrap_or(text)
     });
     reasons.collect()
-}
-
-/// An older server returns no sentences.
-fn older_server_fields(waiting: &Waiting) -> Vec<String> {
-    let limits = waiting.blocked_by.iter().map(|taken| &taken.limit);
-    let blockers = limits
-        .chain(&waiting.limits)
-        .chain(&waiting.awaited)
-        .chain(&waiting.unfinished_parts)
-        .chain([&waiting.behind_uuid])
-        .filter(|name| !name.is_empty());
-    let mut fields: Vec<_> = blockers.map(|name| format!("blocked by: {name}")).collect();
-    if waiting.delayed_until > 0 && waiting.awaited.is_empty() {
-        fields.push(format!(
-            "delayed until {}",
-            format_timestamp(waiting.delayed_until)
-        ));
-    }
-    if fields.is_empty() || waiting.ahead > 0 {
-        fields.push(format!("tasks ahead of it: {}", waiting.ahead));
-    }
-    fields
 }

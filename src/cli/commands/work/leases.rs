@@ -370,8 +370,8 @@ impl Leases {
         }
     }
 
-    /// Offers each operation that is due to `send`, which returns whether it was sent.
-    pub fn send_due(&mut self, now: Duration, mut send: impl FnMut(i64, &Operation) -> bool) {
+    /// Passes each operation that is due to `send`.
+    pub fn send_due(&mut self, now: Duration, mut send: impl FnMut(i64, &Operation)) {
         for (id, operation) in &mut self.operations {
             if !operation.is_sent && operation.send_at <= now {
                 if let Act::Update(update) = &mut operation.act
@@ -381,13 +381,14 @@ impl Leases {
                     // server rejects this request if an earlier try has reached it.
                     update.current_state.clear();
                 }
-                operation.is_sent = send(*id, operation);
+                send(*id, operation);
+                operation.is_sent = true;
             }
         }
     }
 
     /// Prepares for a new connection, and returns the leases that the server must not deliver again. Their heartbeats
-    /// become due, which also makes any server respond, and thus reveal its capabilities.
+    /// become due, which also makes the server respond.
     pub fn restart(&mut self) -> Vec<WorkLease> {
         self.operations.retain(|_, operation| {
             operation.is_resent |= std::mem::take(&mut operation.is_sent);
@@ -458,7 +459,6 @@ mod tests {
         leases.maintain(seconds * SECOND);
         leases.send_due(seconds * SECOND, |_, operation| {
             acts.push(operation.act.clone());
-            true
         });
         acts
     }
@@ -504,7 +504,6 @@ mod tests {
             if let Act::Update(update) = &operation.act {
                 moves.push((id, operation.key.clone(), update.current_state.clone()));
             }
-            true
         });
         assert_eq!(moves.len(), 1);
         moves.remove(0)

@@ -2,7 +2,6 @@
 
 mod handler;
 mod leases;
-mod legacy;
 mod logs;
 mod rejections;
 mod reports;

@@ -320,7 +320,12 @@ impl CorndogsService for FakeServer {
     }
 
     async fn list_tasks(&self, request: Request<ListTasksRequest>) -> RpcResult<ListTasksResponse> {
-        Ok(Response::new(inspect::list(request.into_inner())))
+        let filter = request.get_ref().filter.as_ref();
+        let is_earlier = filter.is_some_and(|filter| filter.queue == "earlier");
+        let mut page = inspect::list(request.into_inner());
+        page.capabilities
+            .extend((!is_earlier).then(|| "stages".into()));
+        Ok(Response::new(page))
     }
 
     async fn cancel_tasks(
@@ -362,10 +367,6 @@ impl CorndogsService for FakeServer {
         &self,
         request: Request<UpdateTasksRequest>,
     ) -> RpcResult<UpdateTasksResponse> {
-        if request.get_ref().due_time.is_some() || !request.get_ref().new_queue.is_empty() {
-            // As a server that doesn't know these fields.
-            return Err(Status::invalid_argument("new_state: nothing to update"));
-        }
         let (matched, changed, next_page_token) = inspect::bulk(request.into_inner().target);
         Ok(Response::new(UpdateTasksResponse {
             matched,
@@ -460,10 +461,7 @@ impl CorndogsService for FakeServer {
         &self,
         request: Request<ListCausesRequest>,
     ) -> RpcResult<ListCausesResponse> {
-        match request.get_ref().queue.as_str() {
-            "earlier" => Err(Status::unimplemented("")),
-            _ => Ok(Response::new(monitoring::causes(request.get_ref()))),
-        }
+        Ok(Response::new(monitoring::causes(request.get_ref())))
     }
 
     async fn list_runs(&self, request: Request<ListRunsRequest>) -> RpcResult<ListRunsResponse> {

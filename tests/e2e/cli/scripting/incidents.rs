@@ -43,7 +43,7 @@ fn causes_are_told_over_all_queues() {
         "{}",
         largest.stderr
     );
-    // Programs have always read causes by queue; people at an earlier server see their sum.
+    // Programs read causes by queue.
     let causes = run("dead causes --format json").json();
     let rows = causes["causes"].as_array().unwrap();
     let rows = rows
@@ -56,11 +56,6 @@ fn causes_are_told_over_all_queues() {
     assert_eq!(rows.collect::<Vec<_>>(), expected);
     assert_eq!(causes["read_at"], json!(420_000_000_000_i64));
     assert_eq!(causes["over_all_queues"][0]["dead"], json!(3793));
-    let earlier = run("dead causes -q earlier").stdout;
-    assert!(
-        earlier.starts_with("3,793 dead: timeout after *s\n"),
-        "{earlier}"
-    );
 }
 
 #[test]

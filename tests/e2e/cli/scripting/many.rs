@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::{Ran, command, fake, run, run_with};
+use super::{command, fake, run, run_with};
 
 #[test]
 fn lists_are_shown_page_by_page() {
@@ -79,22 +79,21 @@ fn acts_on_many_tell_what_they_did() {
 }
 
 #[test]
-fn options_that_a_released_server_ignores_are_rejected() {
+fn bulk_change_is_rejected_if_the_server_would_ignore_its_filter() {
     for line in [
-        "task cancel --all --unique-key k",
-        "task cancel-many --status scheduled",
-        "task run-now --all",
-        "queue purge q --status retrying --yes",
-        "dead purge --all --unique-key k",
-        "task cancel -q q --unique-key k",
-        "task list --status completed",
-        "task list --sort due-time",
-        "dead causes --function f",
-        "stats --function f",
-        "queue set q --payload-retention 1d",
+        "task cancel --all -q earlier --unique-key k",
+        "task cancel-many -q earlier --status scheduled",
+        "task cancel-many -q earlier --stage paid",
+        "task cancel-many -q earlier --arg order=7",
+        "task run-now --all -q earlier",
+        "task retry --all -q earlier",
+        "queue purge earlier --status retrying --yes",
+        "dead purge -q earlier --unique-key k",
+        "dead purge -q earlier --cause x",
     ] {
         let ran = run(line);
         assert_eq!((ran.code, ran.stdout.as_str()), (1, ""), "{line}");
+        assert!(ran.stderr.contains("too old"), "{line}: {}", ran.stderr);
     }
     for line in ["task retry --all", "task cancel --all --status failed"] {
         assert_eq!(run(line).stdout, "matched: 7\nchanged: 7\n", "{line}");
@@ -159,29 +158,6 @@ fn payloads_come_from_files_and_stdin() {
     assert_eq!(ran.json()["task"]["payload"], "AP8=");
     let ran = run_with("submit-task --format json --payload-file -", "hi");
     assert_eq!(ran.json()["task"]["payload"], "aGk=");
-}
-
-#[test]
-fn flags_that_an_older_server_ignores_are_rejected_by_name() {
-    for (line, flag) in [
-        ("task cancel-many -q a --arg order=7", "--arg"),
-        ("dead purge -q a --arg order=7", "--arg"),
-        (
-            "task update-many -q a --everything --move-to b",
-            "--move-to",
-        ),
-        (
-            "task update-many -q a --everything --reschedule 1h",
-            "--reschedule",
-        ),
-        ("queue pause a --function f", "--function"),
-    ] {
-        let Ran { code, stderr, .. } = run(line);
-        assert!(
-            code == 1 && stderr.contains(&format!("does not support {flag}\n")),
-            "{line}: {stderr}"
-        );
-    }
 }
 
 #[test]

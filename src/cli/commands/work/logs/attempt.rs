@@ -1,6 +1,6 @@
 //! The logs that the worker holds: those of running attempts, and those with unsent pages.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -88,8 +88,6 @@ impl Log {
 #[derive(Default)]
 pub struct TaskLogs {
     pub mode: LogMode,
-    /// Set while the server doesn't support logs.
-    pub is_paused: Cell<bool>,
     pub has_failure: Notify,
     /// Oldest first.
     pub held: RefCell<Vec<SharedLog>>,
@@ -104,7 +102,7 @@ impl TaskLogs {
     }
 
     pub fn open(&self, task: &Task) -> Option<SharedLog> {
-        if self.mode == LogMode::Off || self.is_paused.get() {
+        if self.mode == LogMode::Off {
             return None;
         }
         // The sender trims too, but it may be waiting for a response.

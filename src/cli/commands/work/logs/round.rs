@@ -30,8 +30,6 @@ fn rank(log: &Log) -> Rank {
 
 pub enum CallError {
     Unavailable,
-    /// The server doesn't support logs.
-    Unsupported,
     /// One of the call's logs may be the reason.
     Rejected,
 }
@@ -99,14 +97,12 @@ impl Round {
                 _ => {}
             }
         }
-        match result {
-            Ok(dropped) if dropped.is_empty() => return,
-            Err(CallError::Unsupported) => self.queue.clear(),
-            // Logs that the server never stores must not block those of a later rank.
-            _ => self
-                .queue
-                .retain(|log| Some(rank(&log.lock())) > first_rank),
+        if result.as_ref().is_ok_and(Vec::is_empty) {
+            return;
         }
+        // Logs that the server never stores must not block those of a later rank.
+        self.queue
+            .retain(|log| Some(rank(&log.lock())) > first_rank);
         self.is_stored = false;
     }
 }
@@ -164,6 +160,5 @@ mod tests {
         let mut logs = Vec::from(["a", "b", "c", "d"].map(|letter| log(letter, 16, Some(false))));
         logs.push(log("r", 1, None));
         assert_eq!(send(&logs, |_| Ok((0..99).collect())), ["abc", "r"]);
-        assert_eq!(send(&logs, |_| Err(CallError::Unsupported)), ["dab"]);
     }
 }

@@ -21,8 +21,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest time between two rounds, in which further failures accumulate.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
 const DEADLINE: Duration = Duration::from_secs(5);
-/// How long capture pauses if the server doesn't support logs.
-const PAUSE: Duration = Duration::from_secs(60);
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct Sender {
@@ -57,18 +55,16 @@ impl Sender {
             }
             let delay = match self.send_round(is_due).await {
                 true => MIN_INTERVAL,
-                false if self.logs.is_paused.get() => PAUSE,
                 false => INTERVAL,
             };
             sleep(delay).await;
-            self.logs.is_paused.set(false);
         }
     }
 
     /// Sends what remains at exit. Streams that are still open may add to it.
     pub async fn flush(&mut self) {
         let flushed = async {
-            while !self.logs.is_paused.get() && self.send_round(true).await {
+            while self.send_round(true).await {
                 self.logs.trim();
                 if self.logs.held.borrow().is_empty() {
                     break;
@@ -108,24 +104,14 @@ impl Sender {
 
     fn handle_error(&mut self, status: &Status) -> CallError {
         self.service = None;
-        let is_unsupported =
-            [Code::Unimplemented, Code::FailedPrecondition].contains(&status.code());
-        self.logs.is_paused.set(is_unsupported);
-        let (kind, problem) = match is_unsupported {
-            true => (
-                Code::Unimplemented,
-                "task logs are not stored until the server is upgraded",
-            ),
-            false => (status.code(), "cannot send task logs"),
-        };
         // The session reports outages.
-        if !is_node_failure(status) && self.warned.insert(kind) {
-            print_note(&format!("warning: {problem}: {}", format_status(status)));
+        if is_node_failure(status) {
+            return CallError::Unavailable;
         }
-        match is_unsupported {
-            true => CallError::Unsupported,
-            false if is_node_failure(status) => CallError::Unavailable,
-            false => CallError::Rejected,
+        if self.warned.insert(status.code()) {
+            let problem = format_status(status);
+            print_note(&format!("warning: cannot send task logs: {problem}"));
         }
+        CallError::Rejected
     }
 }

@@ -12,7 +12,6 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Request, Response, Status};
 
-use crate::cli::commands::work::legacy;
 use crate::cli::connection::client::{ClientFlags, ServiceClient, TaskService};
 use crate::clock;
 use crate::proto::v1alpha1::work_act::Act;
@@ -87,7 +86,6 @@ impl Client {
         }
         Ok(WorkResponse {
             tasks: claimed.tasks,
-            capabilities: claimed.capabilities,
             ..WorkResponse::default()
         })
     }
@@ -185,5 +183,5 @@ pub fn is_from_gateway(status: &Status) -> bool {
 pub fn reason(status: &Status) -> &str {
     let reason = status.metadata().get("corndogs-reason");
     let reason = reason.and_then(|reason| reason.to_str().ok());
-    legacy::reason(reason.unwrap_or_default(), status.message())
+    reason.unwrap_or_default()
 }

@@ -20,7 +20,6 @@ use tokio::sync::mpsc::UnboundedSender;
 use tonic::{Code, Status};
 
 use super::leases::Leases;
-use super::legacy;
 use super::rejections::is_postponed;
 use crate::cli::connection::client::ClientFlags;
 use crate::clock;
@@ -58,8 +57,6 @@ pub struct Session {
 /// The state that passes from one connection to the next.
 #[derive(Default)]
 struct History {
-    /// Those of the latest stream or claim.
-    capabilities: Vec<String>,
     polling_since: Option<Duration>,
     /// The idempotency key and size of an unanswered claim, which the next connection repeats.
     open_claim: Option<(String, usize)>,
@@ -151,11 +148,7 @@ impl Session {
             }
         }
         leases.is_streaming = self.link.stream.is_some();
-        let takes_report = |name: &String| name == "abandoned_handlers";
-        if wanted.is_none()
-            && !leases.is_streaming
-            && self.history.capabilities.iter().any(takes_report)
-        {
+        if wanted.is_none() && !leases.is_streaming {
             leases.report_stopping();
         }
         self.add_operations(&mut request, leases, now);
@@ -172,16 +165,12 @@ impl Session {
         let (link, mut bytes) = (&mut self.link, 0);
         let isolates = std::mem::take(&mut link.isolates);
         leases.send_due(now, |id, operation| {
-            let capabilities = &self.history.capabilities;
-            let act = legacy::translate(operation.act.clone(), &operation.task, capabilities);
+            let act = operation.act.clone();
             let Some(stream) = link.stream.as_ref().filter(|_| !isolates) else {
                 let call = self.client.clone().apply(id, act, operation.key.clone());
                 link.calls.push(call.boxed_local());
-                return true;
+                return;
             };
-            if link.heard_at.is_none() && legacy::needs_capabilities(&operation.act) {
-                return false;
-            }
             let (act, key) = (Some(act), operation.key.clone());
             let act = WorkAct { id, act, key };
             if bytes > 0 && bytes + act.encoded_len() > MAX_BATCH_BYTES {
@@ -190,7 +179,6 @@ impl Session {
             }
             bytes += act.encoded_len();
             request.acts.push(act);
-            true
         });
     }
 
@@ -240,10 +228,6 @@ impl Session {
             use Code::{DeadlineExceeded, Unauthenticated, Unavailable, Unimplemented, Unknown};
             answer.warnings.iter().for_each(|text| self.warn(text));
             let code = Code::from(answer.code);
-            // An individual call may reach an older node than the claim did.
-            if code == Unimplemented {
-                self.history.capabilities.clear();
-            }
             if is_postponed(answer) {
                 let reason = Some(&answer.reason).filter(|reason| !reason.is_empty());
                 let reason = reason.unwrap_or(&answer.message);
@@ -276,7 +260,7 @@ impl Session {
         Ok(())
     }
 
-    /// Takes the tasks and capabilities from a response of the stream or of a claim, and returns the rest.
+    /// Takes the tasks from a response of the stream or of a claim, and returns the rest.
     fn accept_tasks(&mut self, mut response: WorkResponse, leases: &mut Leases) -> WorkResponse {
         let (link, history, now) = (&mut self.link, &mut self.history, clock::monotonic());
         let (is_polling, count) = (link.stream.is_none(), response.tasks.len());
@@ -286,11 +270,7 @@ impl Session {
         if now > link.heard_at.unwrap_or(link.opens_at) + max_silence {
             link.doubts_until = now + AFTER_SILENCE;
         }
-        let is_first = link.heard_at.replace(now).is_none();
-        let announces = if is_polling { count > 0 } else { is_first };
-        if announces || !response.capabilities.is_empty() {
-            history.capabilities = std::mem::take(&mut response.capabilities);
-        }
+        link.heard_at = Some(now);
         (
             history.has_served,
             history.open_claim,
@@ -309,12 +289,6 @@ impl Session {
             true => 0,
             false => link.expected.saturating_sub(count),
         };
-
-        let has_weights = |name: &String| name == "queue_weights";
-        let needs_weights = count > 0 && !self.claim.queue_weights.is_empty();
-        if needs_weights && !history.capabilities.iter().any(has_weights) {
-            self.warn("queue weights are ignored until all nodes of the server are upgraded");
-        }
         response
     }
 
