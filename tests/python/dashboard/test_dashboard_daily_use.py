@@ -94,16 +94,14 @@ def test_bulk_operations_are_disabled_if_the_order_hides_the_selected_status(sho
     expect(page.get_by_role("button", name="Cancel tasks")).to_be_disabled()
 
 
-def test_dead_task_is_retried_without_the_statuses_capability(shop, open_page):
+def test_dead_task_is_requeued_from_its_list(shop, open_page):
     die(shop, "mail", "bounced")
     page = open_page(shop, "tasks?stands=dead")
     expect(page.get_by_role("button", name="Run now")).to_be_disabled()
-    listed = call(shop, "ListTasks")
-    page.route("**/ListTasks", lambda route: route.fulfill(json={"tasks": listed["tasks"]}))
     page.get_by_role("button", name="Requeue", exact=True).click()
     with page.expect_response("**/RequeueTasks") as sent:
         confirm(page, "Requeue 1 task")
-    assert "statuses" not in sent.value.request.post_data_json["target"]["filter"]
+    assert sent.value.request.post_data_json["target"]["filter"]["statuses"] == ["dead"]
     assert statuses(shop) == {"waiting": 1}
 
 

@@ -59,11 +59,3 @@ def test_runs_are_listed_by_state(start, open_page):
     page.goto(f"http://127.0.0.1:{server.http_port}/#/run/book-8")
     expect(page.get_by_text("This run does not exist")).to_be_visible()
     expect(page.get_by_role("link", name="book-7")).to_be_visible()
-
-
-def test_an_earlier_server_lists_no_runs(start, open_page):
-    page = open_page(start())
-    refusal = '{"code": "unimplemented", "message": "there is no such call"}'
-    page.route("**/ListRuns", lambda route: route.fulfill(status=501, content_type="application/json", body=refusal))
-    open_tab(page, "Tasks", "Runs")
-    expect(page.get_by_text("This server version cannot list runs")).to_be_visible()

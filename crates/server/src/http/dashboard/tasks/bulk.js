@@ -25,9 +25,6 @@ export function describeFilter({ filter: { uuids = [], queue, stage, currentStat
   return words.join(", ") || "all queues";
 }
 
-/** The `updatedBefore` that excludes tasks that have changed since they were listed. */
-const afterLastUpdate = listed => `${listed.map(({ task }) => BigInt(task.updateTime)).reduce((a, b) => (a > b ? a : b), 0n) + 1n}`;
-
 const taskCount = tasks => counted(tasks, "task");
 
 /** The dialog's button labels for an operation that destroys tasks. `amount` is their number in words. */
@@ -63,16 +60,13 @@ async function* batches(lists) {
  * while the dialog is open are not affected. `how` has the request's other fields. For moving and rescheduling, it is a function of the dialog's inputs.
  */
 export const confirmBulk = (list, verb, effect, method, how = {}) => async () => {
-  let [listed, page, pageToken] = [[], {}, ""];
+  let [listed, pageToken] = [[], ""];
   do {
-    page = await call("ListTasks", { ...list, filter: { ...list.filter, isArchived: false }, pageSize: BATCH_SIZE, pageToken });
+    const page = await call("ListTasks", { ...list, filter: { ...list.filter, isArchived: false }, pageSize: BATCH_SIZE, pageToken });
     listed.push(...page.tasks ?? []);
     pageToken = page.nextPageToken ?? "";
   } while (pageToken && listed.length < MAX_COUNTED);
   const [uuids, held] = [listed.map(({ task }) => task.uuid), listed.filter(one => one.isInFlight).length];
-  // Until a cluster is upgraded, its bulk calls reject statuses. Only ending a delay requires them.
-  const usesStatuses = page.capabilities?.includes("task_statuses") || (method === "RequeueTasks" && listed.some(one => one.isDelayed));
-  const filter = usesStatuses ? list.filter : { queue: list.filter.queue, updatedBefore: afterLastUpdate(listed) };
   const hasInputs = typeof how === "function";
   const lose = held ? `; ${count(held)} running, ${hasInputs ? "which will be skipped" : "whose workers will lose their leases"}` : "";
   const words = describeFilter(list);
@@ -80,7 +74,7 @@ export const confirmBulk = (list, verb, effect, method, how = {}) => async () =>
   const amount = `${pageToken ? "more than " : ""}${taskCount(uuids.length)}`;
   const tasks = `${amount} (${words}${lose})`;
   const chosen = function* () {
-    for (let at = 0; at < uuids.length; at += BATCH_SIZE) yield { ...filter, uuids: uuids.slice(at, at + BATCH_SIZE) };
+    for (let at = 0; at < uuids.length; at += BATCH_SIZE) yield { ...list.filter, uuids: uuids.slice(at, at + BATCH_SIZE) };
   };
   const warning = method === "CancelTasks" ? cancellationWarning(listed) : "";
   const act = { method, statuses: list.filter.statuses, about: words, tasks: pageToken ? undefined : uuids.length, includeInFlight: pageToken ? true : held > 0 };

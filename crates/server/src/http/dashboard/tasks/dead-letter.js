@@ -13,8 +13,6 @@ import { CauseStages } from "./stages.js";
 /** This list is expensive: the server reads many tasks for it. */
 const CAUSES_MS = 10000;
 const PAGE = 100;
-/** The time limit for paging through the dead tasks of an older server. */
-const PAGING_BUDGET_MS = 1000;
 const MAX_NAMED = 3;
 
 /** The link to one cause. The empty cause stands for tasks without an error message. */
@@ -31,36 +29,8 @@ function LastStackTrace({ uuid }) {
   return html`<${StackTrace} details=${found.data?.errorDetails} />`;
 }
 
-/** The fallback for older servers, which report only dead tasks, by queue. If there are very many, only the newest are counted. */
-async function deadCauses(queue) {
-  const [all, until] = [new Map(), performance.now() + PAGING_BUDGET_MS];
-  let readAt, pageToken = "";
-  do {
-    const page = await call("ListDeadCauses", { queue, pageToken });
-    readAt ??= page.readAt;
-    for (const { queue, tasks, cause = "", ...last } of page.causes ?? []) {
-      const known = all.get(cause) ?? { cause, dead: 0, queues: [] };
-      const place = known.queues.find(one => one.queue === queue) ?? { queue, dead: 0 };
-      const newest = number(last.lastTime) > number(known.lastTime) ? last : {};
-      const queues = [...known.queues.filter(one => one !== place), { queue, dead: number(place.dead) + number(tasks) }];
-      all.set(cause, { ...known, ...newest, dead: known.dead + number(tasks), queues });
-    }
-    pageToken = page.nextPageToken;
-  } while (pageToken && performance.now() < until);
-  const causes = [...all.values()].sort((a, b) => b.dead - a.dead || number(b.lastTime) - number(a.lastTime));
-  return { causes, readAt, causeCount: causes.length, countedPercent: 100, isPart: Boolean(pageToken) };
-}
-
 /** A page of causes, largest first, or a single cause. */
-async function causesOf(queue, stage, cause, pageToken) {
-  try {
-    return await call("ListCauses", { queue, cause, filter: stage && { stage }, pageSize: PAGE, pageToken });
-  } catch (error) {
-    if (stage || !["unimplemented", "not_found"].includes(error.code)) throw error;
-    const found = await deadCauses(queue);
-    return { ...found, causes: found.causes.filter(one => cause === undefined || one.cause === cause) };
-  }
-}
+const causesOf = (queue, stage, cause, pageToken) => call("ListCauses", { queue, cause, filter: stage && { stage }, pageSize: PAGE, pageToken });
 
 const plural = word => (/[^aeiou]y$/.test(word) ? word.replace(/y$/, "ies") : /(s|x|ch|sh)$/.test(word) ? `${word}es` : `${word}s`);
 
@@ -110,7 +80,7 @@ export const DeadLetterQueue = ({ query, may }) => html`<${Causes} key=${JSON.st
 function Causes({ queue = "", stage, cause, may }) {
   const [pages, setPages] = useState([""]);
   const found = usePolled(() => causesOf(queue, stage, cause, pages.at(-1)), [queue, stage, cause, pages], CAUSES_MS);
-  const { causes = [], readAt, nextPageToken, causeCount, countedPercent, isPart } = found.data ?? {};
+  const { causes = [], readAt, nextPageToken, causeCount, countedPercent } = found.data ?? {};
   const isAlone = cause !== undefined;
   const turn = pages => { setPages(pages); scrollTo(0, 0); };
   return html`<h2>Dead-letter queue${queue && `: ${queue}`}${stage && `, stage ${stage}`}</h2><${ErrorBanner} error=${found.error} />
@@ -119,7 +89,6 @@ function Causes({ queue = "", stage, cause, may }) {
     ${causes.length > 0 && html`<${Table} label="Causes" of=${found.of} titles=${["Cause", "#Dead", "#Retrying", "Queues", "Affected", "Failure times", ""]}>${causes.map(one => html`<${Cause} key=${one.cause ?? ""} ...${{ one, queue, stage, isAlone, readAt, may }} again=${found.again} />`)}</${Table}>`}
     ${isAlone && causes.map(one => html`<h3>Last error</h3><${CauseDetails} ...${one} queue=${queue} stage=${stage} /><${LastStackTrace} uuid=${one.lastUuid} />`)}
     ${found.data && !causes.length && html`<p>${isAlone ? "No remaining tasks have this cause." : "No dead tasks."}</p>`}
-    ${isPart && html`<p class="soft">Only the newest dead tasks were counted. To see all causes, run: corndogs dead causes${queue && ` -q ${queue}`}</p>`}
     <div class="row">${isAlone && html`<a href=${link("dead", "", { queue, stage })}>All causes</a>`}${stage && html`<a href=${link("dead", "", { queue })}>All stages</a>`}
       ${causes.length > 0 && html`<a href=${isAlone ? tasksLink(cause, queue, { stage, stands: "dead" }) : link("tasks", "", { queue, stage, stands: "dead" })}>Filter by function, argument, metadata or time</a>`}
       ${!isAlone && number(causeCount) > PAGE && html`<span class="soft">${count(causeCount)} causes, largest first</span>`}

@@ -35,7 +35,6 @@ export function Runs({ query: { state = "", find = "" } }) {
   const list = usePolled(() => call("ListRuns", { state, search: find, pageToken: page }), [state, find, page], RUNS_MS);
   const { runs = [], nextPageToken } = list.data ?? {};
   const show = event => { event.preventDefault(); location.hash = link("runs", "", { state, find: event.target.find.value.trim() }); };
-  if (list.error?.code === "unimplemented") return html`<h2>Runs</h2><p>This server version cannot list runs. To open a run, enter its full name in the search field.</p>`;
   return html`<h2>Runs</h2>
     <p class="soft">A run groups the tasks that share a run name. See also <a href=${link("schedules")}>the outcomes of schedules</a>.</p>
     <form class="row" onSubmit=${show}><label>Name<input name="find" type="search" autocapitalize="none" defaultValue=${find} placeholder="Contains…" /></label><button class="primary">Search</button>
