@@ -27,7 +27,7 @@ class BranchProgram(Program):
 
 def generate(seed, keeps_order=True, strict=False):
     program = BranchProgram(seed, 3, False, keeps_order=keeps_order)
-    steps = (Loop if seed % 4 == 3 else Saga)(program, False, strict).steps()
+    steps = (Loop if seed % 4 == 3 else Saga)(program, strict).steps()
     program.steps = [{"do": "shared", "steps": steps}]
     return program
 
