@@ -199,6 +199,7 @@ def test_each_rate_limit_replaces_the_previous_one(server):
 
 
 def test_rate_limit_is_rejected_if_another_limit_has_its_name(cli):
+    submit(cli)
     cli.run("limit", "set", "mail-rate-limit", "-q", "mail", "--by", "tenant", "--amount", "2")
     assert b"mail-rate-limit" in cli.run("queue", "set", "mail", "--rate-limit", "10/s", code=FAILED).stderr
     cli.run("queue", "set", "mail", "--rate-limit", "off")
