@@ -290,9 +290,8 @@ pub fn print_outcome(outcome: &Outcome) -> Result<String> {
         Outcome::Purged { tasks, more, .. } => {
             format!("{tasks} forgotten{}", only_if(*more, ", there are more"))
         }
-        Outcome::Trimmed { .. } | Outcome::Records(_) | Outcome::Erased { .. } => {
-            format!("{outcome:?}")
-        }
+        Outcome::Trimmed { .. } | Outcome::Records(_) => format!("{outcome:?}"),
+        Outcome::Erased { tasks } => format!("{tasks} erased"),
         Outcome::Ripened { tasks, more } => {
             let more = only_if(*more, ", more are due");
             format!("{tasks} became claimable{more}")
@@ -303,10 +302,8 @@ pub fn print_outcome(outcome: &Outcome) -> Result<String> {
         }
         Outcome::Bulk { .. } | Outcome::BulkWithSkips { .. } => queries::print_bulk(outcome),
         Outcome::Regrouped { tasks, more } => {
-            format!(
-                "{tasks} moved to their groups{}",
-                only_if(*more, ", others are left")
-            )
+            let more = only_if(*more, ", others are left");
+            format!("{tasks} moved to their groups{more}")
         }
         Outcome::Step { step, is_accepted } => print_write(step.as_deref(), *is_accepted),
         Outcome::Sent { is_submitted, .. } => print_sent(*is_submitted),
