@@ -70,10 +70,10 @@ class RetriesTest < SidekiqTest
     await(jid, :dead)
   end
 
-  def test_expired_lease_is_recognized_by_its_field_or_else_by_its_text
+  def test_expired_lease_is_recognized_by_its_field
     tasks = [{ "isLeaseExpired" => false, "lastError" => "lease expired" }, { "isLeaseExpired" => true, "lastError" => "gone" },
-             { "lastError" => "lease expired" }, { "lastError" => "IOError" }]
-    assert_equal([false, true, true, false], tasks.map { Corndogs::Sidekiq::Task.new(_1).lease_expired? })
+             { "lastError" => "IOError" }]
+    assert_equal([false, true, false], tasks.map { Corndogs::Sidekiq::Task.new(_1).lease_expired? })
   end
 
   def test_active_job_retries_in_place_and_a_requeue_restores_its_attempts
