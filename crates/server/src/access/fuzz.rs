@@ -1,5 +1,6 @@
 //! Fuzzes the `--access` file: it must be rejected with a reason, or no caller may get a role that the file doesn't grant.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::issuer_entry::KeysEntry;
@@ -36,6 +37,7 @@ fn run(bytes: &[u8]) {
         };
         let digests = token::parse_file(name.as_bytes());
         let digests = digests.map_err(|reason| FileError::invalid(&file, reason))?;
+        let digests = BTreeSet::from_iter(digests);
         Ok(TokenFile {
             reported_as: file.path,
             digests: Reloadable::load("tokens", Vec::new(), move |_| Ok(digests.clone()))?,
