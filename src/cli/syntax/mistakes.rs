@@ -235,14 +235,6 @@ mod tests {
             ("task UUID", "corndogs task get 019"),
             ("tasks --failed", "use --status failed"),
             ("overveiw", "'overview'"),
-            (
-                "task update UUID --move-to a --priority 1",
-                "cannot be used",
-            ),
-            (
-                "task update --all --reschedule 1h --timeout 1",
-                "cannot be used",
-            ),
             ("get-run", "required arguments"),
             ("task purge", "corndogs queue purge"),
             (

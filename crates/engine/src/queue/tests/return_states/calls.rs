@@ -96,6 +96,8 @@ pub struct User {
     now_s: i64,
     /// The response to the last claim. Its lease may have ended.
     claimed: Option<Arc<Task>>,
+    /// The state to which the worker of that claim has moved the task.
+    moved_to: Option<&'static str>,
     /// The stage that the user last named.
     pub stage: &'static str,
     /// Whether the user has given the waiting task a timeout, which may move it.
@@ -110,6 +112,7 @@ impl User {
             store: MemoryStore::new(),
             now_s: 1,
             claimed: None,
+            moved_to: None,
             stage: "new",
             has_expiry: false,
             waited_in: String::new(),
@@ -139,10 +142,16 @@ impl User {
         if !after.is_in_flight() && !after.is_dead() {
             self.waited_in = after.current_state.to_string();
         }
-        if let (Call::Update(state, _), Outcome::Task(Some(_))) = (call, outcome) {
-            assert_eq!(&*after.current_state, state, "{call:?} succeeded");
-        }
         let has_changed = before.as_ref() != Some(&after);
+        if let (Call::Update(state, _), Outcome::Task(Some(_))) = (call, outcome) {
+            // The retry of a move succeeds too, but must not undo what has happened since.
+            if self.moved_to == Some(state) {
+                assert!(!has_changed, "{call:?} was applied twice");
+            } else {
+                assert_eq!(&*after.current_state, state, "{call:?} succeeded");
+                self.moved_to = Some(state).filter(|_| !after.is_in_flight());
+            }
+        }
         let was_held = before.is_some_and(|task| task.is_in_flight());
         if was_held && let Call::Checkpoint(_) | Call::Heartbeat(_) = call {
             assert!(has_changed && after.is_in_flight(), "{call:?} lost a lease");
@@ -170,7 +179,7 @@ impl User {
             Call::Submit(_, timeout_s) => self.has_expiry = timeout_s > 0,
             Call::OperatorSetsTimeout => self.has_expiry = !task.is_in_flight(),
             Call::Claim(..) | Call::ClaimDead(_) => {
-                (self.claimed, self.has_expiry) = (Some(task), false);
+                (self.claimed, self.moved_to, self.has_expiry) = (Some(task), None, false);
             }
             Call::CompleteWithNext(_) => (self.claimed, self.has_expiry) = (None, false),
             _ => {}
