@@ -1,11 +1,12 @@
-"""Rows about the strict rule of cancellation, and the warning that the released rules cause."""
+"""Rows about handlers that compensate after a cancellation."""
 
 from features import server_rule
 from harness import Adapter, Trial, until
-from rows_step_recovery import effect, prompts, respond, saved
+from rows_step_recovery import MARKER, effect, prompts, respond, saved
 from rows_steps import signal, step, suspended_on, wait
+from step_model.driver import encode
 
-FUNCTIONS = ["act", "cancelable", "strict"]
+FUNCTIONS = ["act", "strict"]
 REFUND = {"do": "uncancelable", "steps": [step("refund")]}
 
 
@@ -17,28 +18,105 @@ def saga(*steps, then=()):
     return {"do": "try", "steps": steps, "catch": {"canceled": [REFUND, *then]}, "rethrow": True}
 
 
-def cancel_after_a_caught_failure(trial, worker, function):
+def row_95_only_uncancelable_starts_steps_after_a_cancellation(trial):
+    worker = trial.worker(functions=FUNCTIONS)
     steps = skipped_if_failed(effect("one", max_attempts=1)), effect("two"), step("three")
-    uuid = trial.submit(saga(*steps, then=[step("notify")]), function=function)
+    uuid = trial.submit(saga(*steps, then=[step("notify")]), function="strict")
     respond(worker, uuid, "one", error="declined")
     respond(worker, uuid, "two")
     worker.do("cancel", uuid=uuid)
     respond(worker, uuid, "two", value=2)
-    return uuid
-
-
-def row_95_only_uncancelable_starts_steps_after_a_cancellation(trial):
-    worker = trial.worker(functions=FUNCTIONS)
-    uuid = cancel_after_a_caught_failure(trial, worker, "strict")
     trial.ends(uuid, "canceled")
     assert [each["name"] for each in worker.of("step", uuid)] == ["skip", "refund"]
     assert "continues with its steps" not in worker.log()
 
 
-def row_95_the_released_rule_warns_when_it_postpones_a_cancellation(trial):
+class LenientAttempt:
+    """Makes the calls of a 0.7.0 worker with `handles_cancel=True`, for a new task with these steps."""
+
+    def __init__(self, trial, *steps):
+        self.trial, self.uuid = trial, trial.submit(*steps, function="strict")
+        trial.call("GetNextTask", queue=trial.queue, currentState="submitted", overrideTimeout="600")
+
+    def call(self, method, **fields):
+        return self.trial.call(method, uuid=self.uuid, attempt=1, **fields)
+
+    def cancel(self):
+        self.trial.call("CancelTask", uuid=self.uuid, queue=self.trial.queue)
+
+    def begin(self, name, on_cancel="ALWAYS", **fields):
+        return self.call("BeginStep", name=name, onCancel=f"ON_CANCEL_{on_cancel}", **fields)
+
+    def step(self, name, on_cancel="ALWAYS", **fields):
+        assert self.begin(name, on_cancel, **fields)["step"]["source"] == "pending"
+        self.call("SaveStep", name=name, value=encode(1), order="STEP_ORDER_SEQUENTIAL")
+
+    def fail(self, name):
+        self.begin(name)
+        failure = {"errorType": "Error", "message": "declined", "count": 1}
+        self.call("SaveStep", name=name, failure=failure, retry={"maxAttempts": 1}, order="STEP_ORDER_SEQUENTIAL")
+
+    def mark(self, name):
+        self.call("SaveStep", name=name, value=encode(True), isMarker=True, order="STEP_ORDER_OPTIONAL")
+
+    def suspend(self, name, on_cancel):
+        self.call("SuspendTask", waits=[{"name": name, "onCancel": f"ON_CANCEL_{on_cancel}"}], order="STEP_ORDER_SEQUENTIAL")
+
+
+def row_95_a_compensation_that_the_lenient_rule_suspended_resumes(trial):
+    undo = [step("release"), wait("go"), {"do": "patched", "name": "patch"}, wait("end"), step("refund")]
+    program = {"do": "try", "steps": [step("charge"), step("ship")], "catch": {"canceled": [{"do": "uncancelable", "steps": undo}]}}
+    uuids = []
+    for markers in [], ["branches"], ["branches", "unprotected"]:
+        old = LenientAttempt(trial, program)
+        old.step("charge")
+        old.cancel()
+        assert old.begin("ship")["step"]["source"] == "canceled"
+        for marker in markers:
+            old.mark(f"cancellation/{marker}")
+        old.step("release", "RAISE")
+        old.suspend("go", "RAISE")
+        uuids.append(old.uuid)
+
     worker = trial.worker(functions=FUNCTIONS)
-    trial.ends(cancel_after_a_caught_failure(trial, worker, "cancelable"), "completed")
-    worker.logs(r"a canceled task of \W*cancelable\W* continues with its steps")
+    for uuid in uuids:
+        signal(trial, uuid, "go", 1)
+        # A marker that counted as a later step would make the patch false.
+        assert suspended_on(trial, uuid, "end")["patch"] is True
+        signal(trial, uuid, "end", 1)
+        trial.ends(uuid, "canceled")
+        assert [each["name"] for each in worker.of("step", uuid)] == ["refund"]
+
+
+def row_95_a_task_that_caught_an_error_under_the_lenient_rule_compensates(trial):
+    uuids = []
+    for is_protected in False, True:
+        old = LenientAttempt(trial, saga(skipped_if_failed(effect("one", max_attempts=1)), wait("go"), step("ship")))
+        old.fail("one")
+        old.step("skip", caught=[{"name": "one", "isProtected": is_protected}])
+        old.suspend("go", "ALWAYS")
+        uuids.append(old.uuid)
+
+    worker = trial.worker(functions=FUNCTIONS)
+    for uuid in uuids:
+        worker.do("cancel", uuid=uuid)
+        trial.ends(uuid, "canceled")
+        assert (prompts(worker, uuid), saved(worker, uuid)) == ([], ["skip", MARKER, "refund"])
+
+
+@server_rule()
+def row_95_a_cancellation_that_the_lenient_rule_postponed_warns_and_is_then_delivered(trial):
+    old = LenientAttempt(trial, saga(skipped_if_failed(effect("one", max_attempts=1)), step("ship")))
+    old.fail("one")
+    old.step("skip", caught=[{"name": "one"}])
+    old.cancel()
+    [warning] = old.begin("ship")["warnings"]
+    assert warning.startswith('a canceled task of "strict" continues with its steps')
+    old.call("FailTask", retryAfter=1)
+
+    worker = trial.worker(functions=FUNCTIONS)
+    trial.ends(old.uuid, "canceled")
+    assert saved(worker, old.uuid) == ["skip", MARKER, "refund"]
 
 
 def row_95_a_replay_does_not_repeat_a_caught_failure_after_a_cancellation(trial):

@@ -49,7 +49,7 @@ def row_86_one_branch_compensates_while_another_is_canceled(trial):
     worker = trial.worker(functions=BOTH)
     refund = {"do": "uncancelable", "steps": [effect("refund")]}
     failing = {"do": "try", "steps": [effect("ship", max_attempts=1)], "catch": {"step": [refund]}}
-    uuid = trial.submit(together(failing, listed(effect("reserve"), effect("charge"))), function="cancelable")
+    uuid = trial.submit(together(failing, listed(effect("reserve"), effect("charge"))), function="strict")
     respond(worker, uuid, "reserve")
     respond(worker, uuid, "ship", error="no stock")
     respond(worker, uuid, "refund")
@@ -119,7 +119,7 @@ def row_86_a_poll_opens_a_deadline_that_has_passed_and_the_signal_beside_it(tria
 
 def row_86_a_step_whose_error_was_caught_does_not_run_again_after_a_cancellation(trial):
     worker = trial.worker(functions=BOTH)
-    uuid = trial.submit({"do": "try", "steps": [effect("charge")], "catch": {"step": [wait("card")]}}, function="cancelable")
+    uuid = trial.submit({"do": "try", "steps": [effect("charge")], "catch": {"step": [wait("card")]}}, function="strict")
     respond(worker, uuid, "charge", error="declined")
     suspended_on(trial, uuid, "card")
     worker.do("cancel", uuid=uuid)
@@ -132,7 +132,7 @@ def row_86_a_stopped_wait_stays_stopped_when_its_signal_arrives(trial):
     branches = together(wait("a"), wait("b"), listed(wait("late"), {"do": "push", "value": 1}), limit=2, settles=True)
     undo = [{"do": "uncancelable", "steps": [wait("go"), {"do": "undo", "name": "undo", "tag": "undo"}]}]
     saga = {"do": "try", "steps": [branches], "catch": {"canceled": undo}, "rethrow": True}
-    uuid = trial.submit({"do": "shared", "steps": [saga]}, function="cancelable")
+    uuid = trial.submit({"do": "shared", "steps": [saga]}, function="strict")
     until(lambda: trial.task(uuid).get("isSuspended"), "the suspension")
     worker.do("cancel", uuid=uuid)
     suspended_on(trial, uuid, "go")

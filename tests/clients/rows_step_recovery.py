@@ -5,7 +5,8 @@ from harness import Refused, until
 from rows_steps import signal, step, suspended_on, wait
 from step_model.driver import encode
 
-BOTH = ["act", "cancelable"]
+BOTH = ["act", "strict"]
+MARKER = "cancellation/branches"
 
 
 def effect(name, **fields):
@@ -21,7 +22,7 @@ def listed(*steps):
 
 
 def refunded_on_cancel(*steps):
-    return {"do": "try", "steps": [step("charge"), *steps], "catch": {"canceled": [step("refund")]}}
+    return {"do": "try", "steps": [step("charge"), *steps], "catch": {"canceled": [{"do": "uncancelable", "steps": [step("refund")]}]}}
 
 
 def prompts(worker, uuid):
@@ -83,29 +84,29 @@ def row_70_values_and_progress_are_readable(trial):
 
 def row_71_a_long_step_sees_the_cancellation_and_is_saved(trial):
     worker = trial.worker(functions=BOTH, lease_s=6)
-    uuid = trial.submit(refunded_on_cancel(effect("pack", until_cancel=True), step("ship")), function="cancelable")
+    uuid = trial.submit(refunded_on_cancel(effect("pack", until_cancel=True), step("ship")), function="strict")
     respond(worker, uuid, "pack", value=1)
     worker.do("cancel", uuid=uuid)
     trial.ends(uuid, "canceled")
-    assert saved(worker, uuid) == ["charge", "pack", "refund"]
+    assert saved(worker, uuid) == ["charge", "pack", MARKER, "refund"]
 
 
 def row_71_a_canceled_dead_task_compensates_unless_forced(trial):
     worker = trial.worker(functions=BOTH)
     for policy, force in (({}, False), ({"max_attempts": 1}, False), ({}, True)):
-        uuid = trial.submit(refunded_on_cancel(effect("ship", **policy)), function="cancelable", maxAttempts=1)
+        uuid = trial.submit(refunded_on_cancel(effect("ship", **policy)), function="strict", maxAttempts=1)
         respond(worker, uuid, "ship", error="no stock")
         trial.ends(uuid, "dead")
         worker.do("cancel", uuid=uuid, force=force)
         trial.ends(uuid, "canceled")
-        assert saved(worker, uuid) == (["charge"] if force else ["charge", "refund"])
+        assert saved(worker, uuid) == (["charge"] if force else ["charge", MARKER, "refund"])
 
 
 def row_71_a_child_compensates_before_its_parent(trial):
     worker = trial.worker(functions=BOTH)
     steps = [refunded_on_cancel(wait("never"))]
-    call = {"do": "call", "name": "ship", "queue": trial.queue, "function": "cancelable", "steps": steps}
-    parent = trial.submit(refunded_on_cancel(call), function="cancelable")
+    call = {"do": "call", "name": "ship", "queue": trial.queue, "function": "strict", "steps": steps}
+    parent = trial.submit(refunded_on_cancel(call), function="strict")
     child = until(lambda: worker.of("step")[1:], "the child's charge")[0]["task"]
     worker.do("cancel", uuid=parent)
     trial.ends(parent, "canceled")

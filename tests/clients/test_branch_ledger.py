@@ -19,5 +19,5 @@ COMPLETE = {"task": "saga", "attempt": 2, "tag": "show", "value": [1, 2]}
     ],
 )
 def test_only_an_interrupted_attempt_without_a_further_effect_may_see_a_partial_list(prompts, interrupted, is_wrong):
-    run = BranchRun(BranchProgram(0, 3, False), prompts=prompts, interrupted=interrupted, state="completed")
+    run = BranchRun(BranchProgram(0, 3), prompts=prompts, interrupted=interrupted, state="completed")
     assert bool(run.violations()) == is_wrong, run.violations()

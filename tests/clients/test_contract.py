@@ -116,7 +116,7 @@ POLLING_ROWS = [
     rows_handlers.row_92_holds_end_when_their_worker_exits,
     rows_handlers.row_93_a_kill_during_a_shutdown_makes_no_suspects,
     rows_handlers.row_94_a_task_whose_delivery_outlasts_its_lease_does_not_start,
-    rows_cancellation.row_95_the_released_rule_warns_when_it_postpones_a_cancellation,
+    rows_cancellation.row_95_only_uncancelable_starts_steps_after_a_cancellation,
     rows_task_logs.row_103_a_failure_carries_the_last_progress,
     rows_moves.row_109_a_move_whose_response_is_lost_is_applied_once,
     rows_time_limits.row_116_the_retry_after_a_queues_time_limit_waits_for_the_handlers_end,

@@ -15,14 +15,13 @@ from servers import Server
 from step_model import in_process
 from step_model.driver import Driver
 from step_model.faults import Crash, Deploy, LostLease, Shutdown, TimeLimit
-from step_model.generator import CANCEL_HANDLERS, generate
+from step_model.generator import CANCEL_HANDLER, generate
 from step_model.run import Run, boundaries, check, suspensions
 from step_model.scheduling import Limits, OrderingKeys
 
 pytestmark = pytest.mark.slow
 
 SEEDS = range(*map(int, os.environ.get("CORNDOGS_TEST_SEEDS", f"{SEED}..{SEED + 1}").split("..")))
-CANCEL_RULE = os.environ.get("CORNDOGS_TEST_CANCEL", "both")
 CASES = [(client, seed) for seed in SEEDS for client in ADAPTERS]
 DRIVERS = [Driver, LostLease, TimeLimit, Crash, Shutdown, Deploy, Limits, OrderingKeys]
 PROGRAMS_PER_SEED = 100
@@ -33,19 +32,14 @@ def numbers(seed):
     return range(seed * PROGRAMS_PER_SEED, (seed + 1) * PROGRAMS_PER_SEED)
 
 
-def is_strict(number):
-    return number // 4 % 2 == 0 if CANCEL_RULE == "both" else CANCEL_RULE == "strict"
-
-
-def programs(client, seed, **options):
-    options |= {"catches_timeouts": client in ("go", "rust")}
-    return [generate(number, strict=is_strict(number), **options) for number in numbers(seed)]
+def programs(seed, **options):
+    return [generate(number, **options) for number in numbers(seed)]
 
 
 def variants(program, driver):
     """Returns a run for each boundary at which the driver can strike."""
     points = boundaries(program)
-    cancels = [point for point in points if point[1] == 0] if program.function in CANCEL_HANDLERS else []
+    cancels = [point for point in points if point[1] == 0] if program.function == CANCEL_HANDLER else []
     if driver in (Driver, Limits, OrderingKeys):
         return [Run(program, point, True) for point in cancels and cancels + suspensions(program)] or [Run(program)]
     return [Run(program, point) for point in points] + [Run(program, point, True) for point in cancels if driver is Crash]
@@ -54,7 +48,7 @@ def variants(program, driver):
 def plan(client, seed, driver):
     """Some programs are interrupted at every boundary, and more at a random one."""
     chance = random.Random(f"{client} {seed} {driver.__name__}")
-    chosen = programs(client, seed)
+    chosen = programs(seed)
     start = 2 * chance.randrange(PROGRAMS_PER_SEED // 2)
     exhaustive = [] if driver in (Limits, OrderingKeys) else chosen[start : start + EXHAUSTIVE]
     # Cancellations alone are cheap, and have the most rules.
@@ -85,15 +79,15 @@ def test_in_process_mode_has_the_same_outcomes(client, seed, tmp_path):
     with Trial(client, None, tmp_path) as trial, socket.socket() as no_server:
         no_server.bind(("127.0.0.1", 0))
         adapter = trial.adapter(f"127.0.0.1:{no_server.getsockname()[1]}")
-        for program in programs(client, seed, max_attempts=1):
-            for point in [None, *(suspensions(program) if program.function in CANCEL_HANDLERS else [])]:
+        for program in programs(seed, max_attempts=1):
+            for point in [None, *(suspensions(program) if program.function == CANCEL_HANDLER else [])]:
                 for replay in (False, True):
                     runs.append(in_process.execute(adapter, Run(program, point, bool(point), requeues=False), replay))
     check(runs)
 
 
 def branch_programs(client, seed):
-    return [branch_generator.generate(number, client != "go", is_strict(number)) for number in numbers(seed)]
+    return [branch_generator.generate(number, client != "go") for number in numbers(seed)]
 
 
 @pytest.mark.parametrize(("client", "seed"), CASES)

@@ -132,10 +132,8 @@ async def act(steps: list[dict[str, Any]]) -> Any:
     return result
 
 
-def declare_cancelable(names: Any, **options: Any) -> None:
-    for name, rule in ("cancelable", True), ("strict", "strict"):
-        if name in names:
-            app.task(name=name, keep_result=True, handles_cancel=rule, **options)(act.function)
+def declare_strict(**options: Any) -> None:
+    app.task(name="strict", keep_result=True, handles_cancel="strict", **options)(act.function)
 
 
 async def block(_: dict[str, Any]) -> None:
@@ -437,8 +435,7 @@ class Calls(StepCalls):
         return [summary(each.task) async for each in found]
 
     async def in_place(self, function: str, **options: Any) -> dict[str, Any]:
-        # Its children may need either.
-        declare_cancelable(["cancelable", "strict"])
+        declare_strict()
         app.task(name="staged", state="paid")(act.function)
         return await self.run_in_place(app, function, **options)
 
@@ -488,7 +485,8 @@ def main() -> None:
         options["time_limit"] = timedelta(seconds=wanted["time_limit_s"])
     if "act" in app.functions:
         app.task(keep_result=True, **options)(act.function)
-    declare_cancelable(wanted.get("functions", ()), **options)
+    if "strict" in wanted.get("functions", ()):
+        declare_strict(**options)
     if "batch_size" in wanted:
         app.functions.clear()
         app.batch(size=wanted["batch_size"], linger=timedelta(seconds=wanted["linger_s"]))(bulk)

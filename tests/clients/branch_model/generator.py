@@ -3,7 +3,7 @@
 import math
 from dataclasses import dataclass, field
 
-from step_model.generator import NEVER_S, Generator, Program, value_of
+from step_model.generator import CANCEL_HANDLER, NEVER_S, Generator, Program, value_of
 
 DEADLINE_S = 2
 
@@ -25,9 +25,9 @@ class BranchProgram(Program):
     """For a loop: its signals, its messages and its deadline, in the order in which they happen."""
 
 
-def generate(seed, keeps_order=True, strict=False):
-    program = BranchProgram(seed, 3, False, keeps_order=keeps_order)
-    steps = (Loop if seed % 4 == 3 else Saga)(program, strict).steps()
+def generate(seed, keeps_order=True):
+    program = BranchProgram(seed, 3, keeps_order=keeps_order)
+    steps = (Loop if seed % 4 == 3 else Saga)(program).steps()
     program.steps = [{"do": "shared", "steps": steps}]
     return program
 
@@ -45,15 +45,13 @@ class Saga(Generator):
 
     def steps(self):
         program = self.program
-        program.function = self.cancel_handler
-        self.is_protected, self.is_local = self.chance(0.75) or self.strict, self.chance(0.35)
+        program.function = CANCEL_HANDLER
+        self.is_local = self.chance(0.35)
         together = {"do": "together"} | self.random.choice([{"settles": True}, {"settles": True}, {"group": True}, {}])
         # Otherwise, the handler would compensate while a branch is still at work.
-        self.may_defer = self.is_protected and (self.is_local or "settles" in together)
+        self.may_defer = self.is_local or "settles" in together
         count = self.random.randint(2, 4)
-        limit = 2 if self.is_protected and self.chance(0.35) else count
-        if self.strict:
-            limit = self.random.choice([1, 2, count])
+        limit = self.random.choice([1, 2, count])
         branches, ends = [], []
         for index in range(count):
             self.time = 0 if index < limit else min(ends)
@@ -62,23 +60,19 @@ class Saga(Generator):
         together |= {"steps": branches} | ({"limit": limit} if limit < count else {})
         if self.is_local:
             program.state = None
-            # The released rules require the handler to enter the block even if no branch has anything to undo.
-            catch = self.late_work() if self.strict else self.compensation([])
-            return [{"do": "try", "steps": [together], "catch": {"canceled": catch}, "rethrow": True}]
+            return [{"do": "try", "steps": [together], "catch": {"canceled": self.late_work()}, "rethrow": True}]
 
         self.time, fails = max(ends) + 1, self.chance(0.6)
         pay = self.effect("pay", math.inf if fails else 0, has_policy=True)
         program.forward[pay["tag"]], program.state = (pay["name"], self.time), "dead" if fails else "completed"
         undo = {"do": "undo", "name": "undo", "tag": "undo", "by_item": not program.keeps_order}
-        catch = [self.shown({"do": "pushed"}), *self.compensation([undo])]
+        catch = [self.shown({"do": "pushed"}), uncancelable([undo])]
         steps = [together, self.shown({"do": "pushed"}), self.sleep(1), pay]
         catches = {"canceled": catch + self.late_work(), "step": catch}
         return [{"do": "try", "steps": steps, "catch": catches, "rethrow": True}]
 
     def late_work(self):
-        """A step after the compensation, which the strict rule never starts."""
-        if not self.strict:
-            return []
+        """A step after the compensation, which must never start."""
         late = self.effect("late")
         self.program.forward[late["tag"]] = late["name"], math.inf
         return [late]
@@ -89,14 +83,11 @@ class Saga(Generator):
         self.program.forward[flop["tag"]] = flop["name"], self.time
         return {"do": "try", "steps": [flop], "catch": {"step": [{"do": "pushed"}]}}
 
-    def compensation(self, steps):
-        return [uncancelable(steps)] if self.is_protected else steps
-
     def branch(self, length, is_first=True):
         if not length:
             self.time += NEVER_S * self.is_local
             return [self.sleep(NEVER_S)] * self.is_local
-        caught = [self.caught_failure()] if self.strict and self.chance(0.3) else []
+        caught = [self.caught_failure()] if self.chance(0.3) else []
         steps, name, item = self.stage(is_first)
         if caught and not self.is_local:
             # A failure without a policy has no place in the order of events, on which the shared list depends.
@@ -108,8 +99,8 @@ class Saga(Generator):
         if not self.is_local:
             return [*steps, {"do": "push", "value": item}, *rest]
         undo = [{"do": "effect", "name": f"undo-{item}", "tag": f"undo-{item}", "max_attempts": 3}]
-        undo[:0] = [self.sleep(1)] * (self.is_protected and self.chance(0.2))
-        return [*steps, {"do": "try", "steps": rest, "catch": {"canceled": self.compensation(undo)}, "rethrow": True}]
+        undo[:0] = [self.sleep(1)] * self.chance(0.2)
+        return [*steps, {"do": "try", "steps": rest, "catch": {"canceled": [uncancelable(undo)]}, "rethrow": True}]
 
     def stage(self, is_first):
         """Returns its steps, the name of the last one, and the item to compensate."""

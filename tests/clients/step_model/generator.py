@@ -7,16 +7,14 @@ from dataclasses import dataclass, field, replace
 
 NEVER_S = 100_000
 """The duration of a timer that does not fire."""
-CANCEL_HANDLERS = ("cancelable", "strict")
-"""The functions that handle cancellation: by the released rules, and by the strict one."""
+CANCEL_HANDLER = "strict"
+"""The function that handles cancellation."""
 
 
 @dataclass
 class Program:
     seed: int
     max_attempts: int
-    catches_timeouts: bool
-    """Whether a timeout is an error instead of a default. Like any caught error, it then defers a cancellation."""
     function: str = "act"
     steps: list = field(default_factory=list)
     failures: dict = field(default_factory=dict)
@@ -56,24 +54,22 @@ def walk(tree):
             yield from walk(branch)
 
 
-def generate(seed, max_attempts=3, catches_timeouts=False, strict=False):
-    return Generator(Program(seed, max_attempts, catches_timeouts), strict).root()
+def generate(seed, max_attempts=3):
+    return Generator(Program(seed, max_attempts)).root()
 
 
 class Generator:
     """The methods that take a scope return a list of steps."""
 
-    def __init__(self, program, strict):
+    def __init__(self, program):
         self.program = program
-        self.strict = strict
-        self.cancel_handler = CANCEL_HANDLERS[strict]
         self.random = random.Random(program.seed)
         self.numbers = itertools.count(1)
 
     def root(self):
         program = self.program
         if program.seed % 2:
-            program.function = self.cancel_handler
+            program.function = CANCEL_HANDLER
             steps = self.cancelable(Scope(may_be_canceled=True))
         else:
             steps = self.block(Scope(), self.random.randint(2, 3))
@@ -159,7 +155,7 @@ class Generator:
     def child(self, scope, tail=()):
         scope = replace(scope, depth=scope.depth + 1)
         if scope.may_be_canceled and self.chance(0.5):
-            return self.call(self.cancelable(scope, tail), self.cancel_handler)
+            return self.call(self.cancelable(scope, tail), CANCEL_HANDLER)
         return self.call([*self.block(scope), self.effect(), *tail])
 
     def children(self, scope):
@@ -223,8 +219,7 @@ class Generator:
     def cancelable(self, scope, tail=()):
         steps = [self.effect("charge"), *self.block(scope, 1 if scope.depth else 2), self.effect(), *tail]
         undo = self.work(scope, "cleanup") + ([self.sleep(1), self.effect("cleanup")] if self.chance(0.3) else [])
-        if self.strict:
-            # Whatever follows the block, or replaces it, must raise the cancellation again.
-            late = self.block(replace(scope, depth=2, is_guarded=True)) if self.chance(0.4) else []
-            undo = [{"do": "uncancelable", "steps": undo}] * self.chance(0.9) + late
+        # Whatever follows the block, or replaces it, must raise the cancellation again.
+        late = self.block(replace(scope, depth=2, is_guarded=True)) if self.chance(0.4) else []
+        undo = [{"do": "uncancelable", "steps": undo}] * self.chance(0.9) + late
         return [{"do": "try", "steps": steps, "catch": {"canceled": undo}, "rethrow": self.chance(0.5)}]

@@ -8,7 +8,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from .generator import CANCEL_HANDLERS, NEVER_S, value_of, walk
+from .generator import CANCEL_HANDLER, NEVER_S, value_of, walk
 
 
 @dataclass
@@ -99,15 +99,12 @@ class Task:
 
     def __init__(self, world, function, past, requested=NO):
         self.world = world
-        self.handles_cancel = function in CANCEL_HANDLERS
-        self.is_strict = function == "strict"
+        self.handles_cancel = function == CANCEL_HANDLER
         self.past = past
         self.requested = requested
         """Whether a cancellation has been requested."""
         self.was_told = False
         self.is_deferring = False
-        self.is_going_forward = YES
-        """NO during a compensation."""
         self.certainty = YES
         """MAYBE in concurrent branches, any of which can receive the cancellation."""
         self.values = {}
@@ -140,8 +137,8 @@ class Task:
         self.past |= {tag}
         self.request_cancel_at(tag)
         # An exception to the property: the time limit is a failure, so a canceled child is not retried after it,
-        # and neither is its step under the strict rule.
-        if tag == self.world.time_limit_at and (self.is_strict or not self.handles_cancel):
+        # and neither is its step.
+        if tag == self.world.time_limit_at:
             self.cancel_point(MAYBE)
 
     def request_cancel_at(self, boundary):
@@ -155,11 +152,7 @@ class Task:
             self.requested = max(self.requested, MAYBE)
 
     def accepts_cancel(self):
-        if not self.handles_cancel:
-            return self.certainty
-        if self.is_strict:
-            return NO if self.is_deferring else self.certainty
-        return NO if self.was_told or self.is_deferring else min(self.is_going_forward, self.certainty)
+        return NO if self.handles_cancel and self.is_deferring else self.certainty
 
     def cancel_point(self, applies=YES):
         if self.world.decide(min(self.requested, self.accepts_cancel(), applies)):
@@ -167,15 +160,9 @@ class Task:
 
     def raise_canceled(self):
         self.was_told = True
-        if self.is_strict:
+        if self.handles_cancel:
             self.requested = YES
         raise Raised("canceled")
-
-    def wait_point(self, suspends=YES):
-        """A wait for a signal, message or timer, which ends a compensation."""
-        ends = YES if suspends is YES and not self.is_deferring else MAYBE
-        self.is_going_forward = max(self.is_going_forward, ends)
-        self.cancel_point(suspends)
 
     def do_effect(self, step):
         world, tag = self.world, step["tag"]
@@ -208,7 +195,6 @@ class Task:
         except Raised as error:
             if error.kind not in step["catch"]:
                 raise
-            self.is_going_forward = NO
             value = self.block(step["catch"][error.kind])
             if step["rethrow"]:
                 raise
@@ -224,7 +210,7 @@ class Task:
         must_cancel = self.handles_cancel and min(self.requested, self.accepts_cancel()) is YES
         self.fork(step)
         start, was_told, values, pasts = self.past, self.was_told, [], []
-        self.certainty = YES if must_cancel and self.is_strict else MAYBE
+        self.certainty = YES if must_cancel else MAYBE
         for branch in step["steps"]:
             self.past, self.was_told = start, was_told
             try:
@@ -243,7 +229,7 @@ class Task:
         return True
 
     def do_publish(self, step):
-        self.cancel_point(YES if self.is_strict else NO)
+        self.cancel_point(YES if self.handles_cancel else NO)
         self.save(step["name"], step["value"])
 
     def do_reply(self, step):
@@ -255,7 +241,7 @@ class Task:
     def do_wait_signal(self, step):
         self.request_cancel_at(step["name"])
         is_early = step["name"] in self.world.program.early_signals
-        self.wait_point(NO if is_early else MAYBE if self.may_be_ready(step) else YES)
+        self.cancel_point(NO if is_early else MAYBE if self.may_be_ready(step) else YES)
         return self.awaited_value(step)
 
     do_sleep = do_receive = do_wait_signal
@@ -270,8 +256,6 @@ class Task:
             raise Impossible
         if step["do"] == "sleep":
             return None
-        if program.catches_timeouts:
-            self.is_going_forward = NO
         return "timeout"
 
     def do_race(self, step):
@@ -279,7 +263,7 @@ class Task:
         children = [each for each in step["of"] if each["do"] == "call"]
         for child in children:
             self.start(child)
-        self.wait_point(MAYBE if children else suspends)
+        self.cancel_point(MAYBE if children else suspends)
         self.raced |= {each["name"] for each in step["of"]}
         early = [each for name in self.world.program.early_signals for each in step["of"] if each["name"] == name]
         winner = self.world.choose(early[:1] or step["of"])
