@@ -220,13 +220,15 @@ class App(Registry, TaskCalls):
 
         The time limit defaults to the worker's, and then the app's; None disables it. Each saved durable step restarts
         it. With `handles_cancel="strict"`, canceling the task raises Canceled from every later step or wait outside
-        `job.uncancelable()`, so that the function can compensate; True selects the rules of earlier versions. See
-        Submit for the other options.
+        `job.uncancelable()`, so that the function can compensate. See Submit for the other options.
         """
         own_limit = None if isinstance(time_limit, EllipsisType) else time_limit
         scalars.check_time_limit(own_limit)
-        if isinstance(handles_cancel, str) and handles_cancel not in ("strict", ""):
-            log.warning('handles_cancel=%r is treated as True; did you mean "strict"?', handles_cancel)
+        if handles_cancel and handles_cancel != "strict":
+            raise ValueError(
+                f"handles_cancel={handles_cancel!r} is not supported; put all compensations and cleanup inside "
+                '`job.uncancelable()`, and then set handles_cancel="strict"'
+            )
         options = Submit(
             queue or self.name,
             current_state=state,

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, cast, overload
 from ._proto.steps_pb2 import SaveStepRequest, Step
 from ._runtime.cancellation import running_step
 from ._runtime.event_loops import run_blocking
-from ._steps import lenient_cancel, step_values, turns
+from ._steps import step_values, turns
 from ._steps.journal import Journal, deferring_cancel
 from ._steps.step_run import RetryPolicy, StepRun
 from ._steps.waits import NO_DEFAULT, Alternative, Child, Message, Signal, Sleep, Waits, Winner
@@ -221,8 +221,6 @@ class Steps:
         """Lets the block's steps and waits run although the task is canceled. Put compensations and cleanup in it."""
         journal = self._journal()
         journal.cancel_state.has_compensated |= journal.cancel_state.was_raised
-        if not journal.is_strict:
-            lenient_cancel.enter_uncancelable(journal)
         token = deferring_cancel.set(journal)
         try:
             yield
@@ -258,6 +256,6 @@ async def _write(journal: Journal, request: SaveStepRequest, blocks: bool) -> St
         # Such a patch was saved later than the values that follow it in the code.
         if not (request.is_marker and step.value == b"false"):
             await turns.take(journal, own)
-        if step.source == "canceled" and journal.is_strict and not request.is_marker:
+        if step.source == "canceled" and journal.attempt.handles_cancel and not request.is_marker:
             await turns.raise_canceled(journal, own, Canceled())
         return step

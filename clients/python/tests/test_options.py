@@ -180,6 +180,12 @@ def test_a_cancellation_that_passes_except_in_a_group_warns(app, caplog, compens
     assert ("except* Canceled" in caplog.text) != compensates
 
 
+@pytest.mark.parametrize("value", [True, "Strict"])
+def test_handles_cancel_rejects_other_values_and_names_the_remedy(app, value):
+    with pytest.raises(ValueError, match=r'uncancelable.*handles_cancel="strict"'):
+        app.task(handles_cancel=value)
+
+
 def test_a_handler_that_raises_canceled_without_a_cancellation_warns(app, caplog):
     @app.task(handles_cancel="strict", max_attempts=1)
     def refund() -> None:

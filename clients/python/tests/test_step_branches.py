@@ -19,7 +19,7 @@ def run(handler, *inputs):
     """Calls the handler with its job and a function that logs an effect. Returns the log."""
     app, log = App("branches"), []
 
-    @app.task(handles_cancel=True)
+    @app.task(handles_cancel="strict")
     def task():
         return handler(current_job(), log.append)
 
@@ -28,14 +28,14 @@ def run(handler, *inputs):
     return log
 
 
-def test_compensation_may_fork_outside_uncancelable():
+def test_compensation_may_fork_inside_uncancelable():
     async def handler(job, act):
         try:
             await asyncio.gather(job.await_("a"), job.await_("b"))
         except Canceled:
             with job.uncancelable():
                 await job.astep("notify", act, "notify")
-            await asyncio.gather(*(job.astep(f"undo-{each}", act, "undo") for each in "ab"))
+                await asyncio.gather(*(job.astep(f"undo-{each}", act, "undo") for each in "ab"))
 
     assert run(handler, CancelAt(SECOND)) == ["notify", "undo", "undo"]
 
@@ -171,11 +171,12 @@ def test_a_task_group_does_not_abort_a_compensation_when_its_run_is_released():
             await current_job().await_(name)
         except Canceled:
             if delay_s:
-                await current_job().astep(f"undo-{name}", undo, name, delay_s)
-                await current_job().astep(f"log-{name}", undo, "log", 0)
+                with current_job().uncancelable():
+                    await current_job().astep(f"undo-{name}", undo, name, delay_s)
+                    await current_job().astep(f"log-{name}", undo, "log", 0)
             raise
 
-    @app.task(handles_cancel=True)
+    @app.task(handles_cancel="strict")
     async def task():
         with suppress(ExceptionGroup):  # noqa: F821
             async with asyncio.TaskGroup() as group:

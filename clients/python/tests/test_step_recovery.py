@@ -97,7 +97,7 @@ def test_the_error_of_call_all_has_every_outcome(app):
         current_job().sleep("nap", sleep_s * SECOND)
         return "x" * size or fail(Dead())
 
-    @app.task(handles_cancel=True)
+    @app.task(handles_cancel="strict")
     def work() -> None:
         with pytest.raises(Canceled) as raised:
             current_job().call_all("all", [*map(child.task, (100_000, 300_000, 0)), child.task(1, 20)])

@@ -387,7 +387,6 @@ async def _awaited(around: Manager, inside: InsideAround, call: Callable[[], Any
 
 
 def _called(call: Callable[[], Any], journal: Journal) -> Any:
-    journal.attempt.cancellation.root = threading.get_ident()
     try:
         return call()
     finally:
@@ -396,7 +395,6 @@ def _called(call: Callable[[], Any], journal: Journal) -> Any:
 
 async def _drained(call: Awaitable[Any], journal: Journal) -> Any:
     """Awaits a function, and the steps that are still running when it ends."""
-    journal.attempt.cancellation.root = asyncio.current_task()
     try:
         return await call
     finally:

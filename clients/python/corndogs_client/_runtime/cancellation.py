@@ -21,8 +21,6 @@ class Cancellation:
     is_worker_stopping = False
     is_task_canceling = False
     """Whether the task was canceled, and its handler is to compensate. This doesn't interrupt the attempt."""
-    root: object = None
-    """The handler's own asyncio task, or the id of its thread."""
     entering: "asyncio.Task[Any] | None" = None
     """The asyncio task that is entering an async `around` for an ordinary function, whose thread can't be cancelled."""
 

@@ -56,11 +56,6 @@ class RaisedErrors:
         self._unreported.pop(name, None)
         return self._errors.pop(name, None) is not None
 
-    def protect(self) -> None:
-        """Records that the handler compensates the latest errors inside `uncancelable`."""
-        for caught in self.unreported():
-            caught.is_protected = True
-
     def unreported(self) -> list[CaughtError]:
         return list(self._unreported.values())
 
@@ -75,7 +70,7 @@ class RaisedErrors:
     def step_of(self, error: BaseException) -> str:
         """Returns the name of the step or wait that caused an error, or an empty string."""
         names = {id(each): name for name, each in list(self._errors.items())}
-        return next((names[id(each)] for each in causes(error) if id(each) in names), "")
+        return next((names[id(each)] for each in _causes(error) if id(each) in names), "")
 
 
 def leaves(error: BaseException) -> list[BaseException]:
@@ -84,11 +79,11 @@ def leaves(error: BaseException) -> list[BaseException]:
     return [leaf for each in inside for leaf in leaves(each)] if inside and isinstance(inside, tuple) else [error]
 
 
-def causes(error: BaseException, depth: int = _MAX_CAUSES) -> Iterator[BaseException]:
+def _causes(error: BaseException, depth: int = _MAX_CAUSES) -> Iterator[BaseException]:
     yield error
     yield from leaves(error)
     if depth and (cause := error.__cause__ or error.__context__) is not None:
-        yield from causes(cause, depth - 1)
+        yield from _causes(cause, depth - 1)
 
 
 def describe(error: Exception, count: int) -> StepFailure:

@@ -29,7 +29,7 @@ from .cancel_state import BRANCHES, UNPROTECTED, CancelState
 from .failures import RaisedErrors, leaves
 from .order import Order
 
-HandlesCancel = bool | Literal["strict"]
+HandlesCancel = Literal[False, "strict"]
 
 deferring_cancel: ContextVar["Journal | None"] = ContextVar("corndogs_uncancelable", default=None)
 thread_context.inherited_variables.append(deferring_cancel)
@@ -73,7 +73,6 @@ class Journal:
         """Whether the server has reset the task's count of failures."""
         self.order = Order(self.values, self.names)
         self.cancel_state = CancelState()
-        self.is_strict = attempt.handles_cancel == "strict"
         self.polled_at = now()
         self.is_polling = False
         self.interruption: Suspended | None = None
@@ -111,9 +110,7 @@ class Journal:
             return steps_pb2.ON_CANCEL_STOP
         if defers or deferring_cancel.get() is self or self.enclosing_step:
             return steps_pb2.ON_CANCEL_DEFER
-        if self.is_strict:
-            return steps_pb2.ON_CANCEL_STRICT
-        return steps_pb2.ON_CANCEL_RAISE if self.cancel_state.was_raised else steps_pb2.ON_CANCEL_ALWAYS
+        return steps_pb2.ON_CANCEL_STRICT
 
     def keeps_order(self, blocks: bool) -> bool:
         """Whether the caller can wait for its turn. In an event loop, a blocking call would stop the other branches."""
@@ -243,7 +240,7 @@ class Journal:
             ended = await self.enter(request.name, blocks)
             try:
                 if not request.is_marker:
-                    await self.begin(request.name, blocks, has_function=self.is_strict)
+                    await self.begin(request.name, blocks)
                 if not self.is_final(request.name):
                     await self.confirmed(self.save(request), blocks)
             finally:

@@ -11,8 +11,6 @@ from typing import Any
 from .._proto import corndogs_pb2 as pb
 from .._proto.queues_pb2 import RetryBackoff
 from .._proto.steps_pb2 import (
-    ON_CANCEL_ALWAYS,
-    ON_CANCEL_RAISE,
     ON_CANCEL_STRICT,
     STEP_ORDER_OPTIONAL,
     STEP_ORDER_SEQUENTIAL,
@@ -21,9 +19,7 @@ from .._proto.steps_pb2 import (
     SaveStepRequest,
     Step,
 )
-from .._protocol.wire import FUNCTION
 from .._runtime.event_loops import now
-from .._runtime.warn_once import warn_once
 from .._serialization.values import VALUES
 from ..errors import StepError, Suspended
 from ..model import Task
@@ -32,10 +28,6 @@ from .journal import Attempt, Journal, saves_value
 
 MAX_TOTAL_BYTES = 4 << 20
 _TOO_LARGE = "the values of a task may total at most 4 MiB"
-_POSTPONED = (
-    "continues with its steps, because its handler has caught an error; choose strict cancellation, and put "
-    "compensations inside `uncancelable`"
-)
 _DEFAULT_BACKOFF = RetryBackoff(initial=1, cap=300)
 _MAX_OPENED_LOSERS = 32
 _MAX_DELAY_S = 365 * 86_400
@@ -89,7 +81,6 @@ class MemoryStore:
         self.handles_cancel = self.is_canceling = self.was_told = False
         self.saved_at = 0.0
         """When a step last restarted the time limit, in real time."""
-        self._is_compensating = False
         self._order, self._opened_losers = STEP_ORDER_SEQUENTIAL, 0
         self._clock = clock
         self._submit_child = submit_child
@@ -138,24 +129,18 @@ class MemoryStore:
         step = self.values.get(request.name, Step())
         later = (each for each in self.values.values() if each.number > step.number and each.source != "canceled")
         must_run = step.failure.count and not step.failure.has_policy and any(later)
-        is_due = request.on_cancel in (ON_CANCEL_ALWAYS, ON_CANCEL_RAISE) and not self.was_told
-        if self.is_canceling and self._is_compensating and is_due:
-            warn_once(f"a canceled task of {self.task.metadata.get(FUNCTION)!r} {_POSTPONED}")
         if not self._is_final(request.name) and self._may_tell(request.on_cancel):
             if not must_run:
                 self.was_told = True
                 return self.write(request.name, "canceled")
-            if request.on_cancel == ON_CANCEL_STRICT:
-                return self.write(request.name, "failure", failure=step.failure, value=step.value, is_handled=True)
+            return self.write(request.name, "failure", failure=step.failure, value=step.value, is_handled=True)
         return self.values.get(request.name) or self.write(request.name, "pending")
 
     def _may_tell(self, on_cancel: int) -> bool:
-        is_due = on_cancel == ON_CANCEL_ALWAYS or (on_cancel == ON_CANCEL_RAISE and not self.was_told)
-        return self.is_canceling and (on_cancel == ON_CANCEL_STRICT or (is_due and not self._is_compensating))
+        return self.is_canceling and on_cancel == ON_CANCEL_STRICT
 
     def _record_caught(self, errors: Iterable[CaughtError]) -> None:
         for caught in errors:
-            self._is_compensating |= not caught.is_protected
             if caught.HasField("failure") and not self._is_final(caught.name):
                 source = "failure" if 0 < self.task.max_attempts <= caught.failure.count else "pending"
                 self.write(caught.name, source, failure=caught.failure, value=caught.value)
@@ -199,8 +184,6 @@ class MemoryStore:
             return self._poll(request)
         self.handles_cancel = any(wait.on_cancel for wait in request.waits)
         self._record_caught(request.caught)
-        if not all(wait.HasField("child") or wait.cancel_child or wait.name in self.values for wait in request.waits):
-            self._is_compensating = False
         if not self._holds(request) and not self._deliver_cancellation(request):
             for wait in self._unmet(request):
                 self._open(wait)

@@ -36,8 +36,6 @@ class Operation:
     """None if it blocks its thread."""
     needs_all: bool = True
     keeps_order: bool = True
-    outlives_handler: bool = True
-    """Whether a canceled handler's end waits for it."""
     thread: int = field(default_factory=threading.get_ident)
     position: Position | None = None
     waits: Sequence[pb.Wait] = ()

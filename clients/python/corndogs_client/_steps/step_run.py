@@ -14,7 +14,7 @@ from .._proto.steps_pb2 import SaveStepRequest, Step, StepRetry
 from .._runtime import tracing
 from .._runtime.cancellation import RunningStep, running_step
 from ..errors import Canceled, StepError, Suspended
-from . import failures, lenient_cancel, names, step_timeout, step_values, suspension, turns
+from . import failures, names, step_timeout, step_values, suspension, turns
 from .journal import Journal
 
 log = logging.getLogger("corndogs_client.worker")
@@ -46,7 +46,6 @@ class StepRun:
             journal.check_between_steps(f"retry {self.name!r}")
         self._kind = step_values.type_of(self.call)
         names.check(self.name)
-        await lenient_cancel.refuse_if_canceled(journal, self.name in journal.values, self.blocks)
         async with turns.InProgress(journal, [self.name], self.blocks) as own:
             journal.reserve(self.name)
             if journal.errors.forget(self.name):

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from concurrent.futures import Future
 
 from .._proto import corndogs_pb2 as pb
-from .._proto.steps_pb2 import ON_CANCEL_ALWAYS, ON_CANCEL_STRICT
+from .._proto.steps_pb2 import ON_CANCEL_STRICT
 from .._runtime.event_loops import now
 from . import branches
 from .journal import Journal
@@ -113,11 +113,10 @@ def has_cancellation_spread(journal: Journal) -> bool:
     """Whether each operation has received the cancellation, or waits inside `uncancelable`."""
     with journal.lock:
         waits = (wait for each in journal.order.blocked if not each.is_held for wait in each.waits)
-        return _is_stalled(journal) and all(
-            wait.on_cancel not in (ON_CANCEL_ALWAYS, ON_CANCEL_STRICT) for wait in waits
-        )
+        return _is_stalled(journal) and all(wait.on_cancel != ON_CANCEL_STRICT for wait in waits)
 
 
 def is_compensating(journal: Journal) -> bool:
+    """Includes all waits: they soon raise Canceled, and their branches may then compensate."""
     with journal.lock:
-        return any(each.outlives_handler or _holds(journal, each) for each in journal.order.operations)
+        return bool(journal.order.operations)

@@ -2,16 +2,15 @@
 
 import asyncio
 import math
-import threading
 from collections.abc import Sequence
 from functools import partial
 from typing import NoReturn
 
 from .._runtime.event_loops import now
 from ..errors import Canceled, Suspended
-from . import branches, lenient_cancel, own_turns, suspension
+from . import branches, own_turns, suspension
 from .cancel_state import BRANCHES
-from .journal import Journal, deferring_cancel
+from .journal import Journal
 from .order import Operation
 
 _POLL_S = 0.01
@@ -23,13 +22,9 @@ _FIRST_TURNS = 3
 class InProgress:
     """Registers an operation. After `take`, the caller must return to the handler without awaiting anything."""
 
-    def __init__(
-        self, journal: Journal, names: Sequence[str], blocks: bool, needs_all: bool = True, is_wait: bool = False
-    ) -> None:
+    def __init__(self, journal: Journal, names: Sequence[str], blocks: bool, needs_all: bool = True) -> None:
         self._journal = journal
         self._own = Operation(names, None if blocks else asyncio.current_task(), needs_all, journal.keeps_order(blocks))
-        # Under the strict rule, a wait soon raises Canceled, and its branch may then compensate.
-        self._own.outlives_handler = not is_wait or journal.is_strict or deferring_cancel.get() is journal
 
     async def __aenter__(self) -> Operation:
         journal, order = self._journal, self._journal.order
@@ -128,19 +123,11 @@ async def _release_cancellation(journal: Journal, own: Operation) -> None:
 
 async def _mark_branches(journal: Journal, blocks: bool) -> None:
     with journal.lock:
-        has_branches = journal.is_strict or journal.order.has_branches or bool(_other_tasks(journal))
-        has_branches |= not branches.current() and journal.attempt.cancellation.root != threading.get_ident()
         # With later values, an earlier run has continued from here without the marker.
-        needs_marker = has_branches and not journal.order.expects_before(math.inf)
+        needs_marker = not journal.order.expects_before(math.inf)
     number = await journal.mark(BRANCHES, blocks) if needs_marker else -1
     with journal.lock:
         journal.order.release_cancellation(number)
-
-
-def _other_tasks(journal: Journal) -> "set[asyncio.Task[object]]":
-    """The handler's other asyncio tasks, except those that only wait for them."""
-    caller = branches.current()
-    return {*journal.parked(), *branches.busy(())} - {caller} if caller else set()
 
 
 async def raise_canceled(journal: Journal, own: Operation, error: Canceled) -> NoReturn:
@@ -154,12 +141,9 @@ async def raise_canceled(journal: Journal, own: Operation, error: Canceled) -> N
     if not state.was_raised and not own.keeps_order and BRANCHES not in journal.values:
         await _mark_branches(journal, own.blocks)
     if not state.was_raised and BRANCHES in journal.values and (caller := branches.current()):
-        tasks = {caller, *_other_tasks(journal)}
-        state.unaware = {task for task in tasks if task is not journal.attempt.cancellation.root}
-        for task in tasks:
+        for task in {caller, *journal.parked(), *branches.busy(())}:
             branches.shield_from_task_groups(task, partial(_may_compensate, journal), journal.parked)
     state.was_raised = True
-    lenient_cancel.tell_caller(journal)
     raise error
 
 
@@ -184,5 +168,4 @@ async def finish(journal: Journal, blocks: bool) -> None:
             break
         # Unlike a sleep, this doesn't count as a busy branch.
         await asyncio.wait([asyncio.Future()], timeout=_POLL_S)
-    await lenient_cancel.restart_if_unprotected(journal, blocks)
     journal.check_open()

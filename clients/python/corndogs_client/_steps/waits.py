@@ -6,11 +6,11 @@ from datetime import timedelta
 from typing import Any, NamedTuple
 
 from .._proto import corndogs_pb2 as pb
-from .._proto.steps_pb2 import ON_CANCEL_DEFER, SaveStepRequest, Step
+from .._proto.steps_pb2 import ON_CANCEL_STRICT, SaveStepRequest, Step
 from .._protocol import scalars, wire
 from ..errors import Canceled, ChildFailed, ChildResultMissing, StepError, WaitTimeout
 from ..model import DefaultPriority, Submit
-from . import lenient_cancel, names, races, step_values, suspension, turns
+from . import names, races, step_values, suspension, turns
 from .cancel_state import BRANCHES
 from .journal import Journal
 from .order import Operation
@@ -72,14 +72,13 @@ class Waits:
 
     async def one(self, event: Alternative, timeout: timedelta | None = None, default: Any = NO_DEFAULT) -> Any:
         journal, request = self._journal, self._request(event, timeout)
-        await lenient_cancel.refuse_if_canceled(journal, self._ended_in_time(event.name), self._blocks)
         journal.reserve(event.name)
         if timeout is not None and event.name in journal.names.started_children:
             raise StepError(f"the child {event.name!r} has started without a timeout; race it against a Sleep instead")
         is_over = isinstance(event, Sleep) and event.duration <= timedelta(0)
         if is_over and journal.enclosing_step:
             return None
-        async with turns.InProgress(journal, [event.name], self._blocks, is_wait=not isinstance(event, Child)) as own:
+        async with turns.InProgress(journal, [event.name], self._blocks) as own:
             await suspension.wait(journal, own, [request])
             if default is not NO_DEFAULT and journal.values[event.name].source == "timeout":
                 await turns.take(journal, own)
@@ -89,7 +88,6 @@ class Waits:
     async def call_all(self, name: str, tasks: Iterable[Submit]) -> list[Any]:
         journal, children = self._journal, [Child(f"{name}/{number}", task) for number, task in enumerate(tasks)]
         child_names = [child.name for child in children]
-        await lenient_cancel.refuse_if_canceled(journal, all(map(self._ended_in_time, child_names)), self._blocks)
         for each in (name, *child_names):
             journal.reserve(each)
         if not children:
@@ -107,13 +105,12 @@ class Waits:
     async def first(self, name: str, alternatives: Sequence[Alternative]) -> Winner:
         journal = self._journal
         names.check(name)
-        await lenient_cancel.refuse_if_canceled(journal, journal.is_final(name), self._blocks)
         journal.reserve(name)
         requests = {request.name: request for request in map(self._request, alternatives)}
         if not requests or len({name, *requests}) <= len(alternatives):
             raise StepError(f"first {name!r}: needs at least one alternative, and a different name for each")
         was_read = {each for each in requests if each in journal.names.read_signals}
-        async with turns.InProgress(journal, list(requests), self._blocks, needs_all=False, is_wait=True) as own:
+        async with turns.InProgress(journal, list(requests), self._blocks, needs_all=False) as own:
             winner = await races.winner(journal, own, name, requests)
             event = next(each for each in alternatives if each.name == winner)
             if winner in was_read:
@@ -127,8 +124,6 @@ class Waits:
         journal, name = self._journal, child.name
         journal.check_between_steps(f"start {name!r}")
         request = pb.SuspendTaskRequest(waits=[self._request(child)], keeps_lease=True)
-        has_begun = self._has_own_value(name) if name in journal.values else name in journal.names.stored
-        await lenient_cancel.refuse_if_canceled(journal, has_begun, self._blocks)
         if name in journal.names.started_children or name in journal.names.used:
             raise names.used_twice(name)
         journal.names.started_children.add(name)
@@ -158,16 +153,6 @@ class Waits:
             await suspension.wait(journal, own, [request])
             await turns.take(journal, own)
         return step_values.written_by(self._uuid, journal.values[name], "child").child_outcome != "completed"
-
-    def _ended_in_time(self, name: str) -> bool:
-        """A wait that the cancellation has stopped must stay stopped in replays, although its value may arrive later."""
-        values = self._journal.values
-        return self._has_own_value(name) and (BRANCHES not in values or values[name].number < values[BRANCHES].number)
-
-    def _has_own_value(self, name: str) -> bool:
-        """`cancel_child` also gives a value to a child that was never submitted."""
-        values = self._journal.values
-        return self._journal.is_final(name) and (values[name].source != "child" or bool(values[name].child_uuid))
 
     def _request(self, event: Alternative, timeout: timedelta | None = None) -> pb.Wait:
         if not isinstance(event, Alternative):
@@ -238,7 +223,7 @@ class Waits:
         """The server saves a canceled child's own outcome if that child began after the task's cancellation."""
         journal, marker = self._journal, self._journal.values.get(BRANCHES)
         is_late = marker is not None and step.child_outcome == "canceled" and step.number > marker.number
-        return is_late and journal.is_strict and journal.on_cancel() != ON_CANCEL_DEFER
+        return is_late and journal.on_cancel() == ON_CANCEL_STRICT
 
     async def _decoded(self, event: Signal | Message | Child) -> Any:
         """Decodes a value. If that fills in defaults, which may be random, saves them for the replays."""

@@ -179,7 +179,6 @@ class Handler(Generic[T]):
             try:
                 job = self._job(held)
                 set_current_job(job)
-                held.cancelled.root = threading.get_ident()
                 try:
                     with django_connections.fresh():
                         result = self._function(job)
@@ -277,7 +276,6 @@ def is_async(function: Callable[..., Any]) -> bool:
 
 
 async def _with_branches(held: HeldTask, call: Awaitable[Any]) -> Any:
-    held.cancelled.root = held.running
     try:
         return await call
     finally:

@@ -96,7 +96,7 @@ def note_death(task: object, error: Exception) -> None:
 app.on_dead = note_death
 
 
-@app.task(handles_cancel=True)
+@app.task(handles_cancel="strict")
 async def return_after_cancel() -> None:
     try:
         await current_job().await_("approval")

@@ -71,7 +71,7 @@ def workflow() -> list:
     return [first_attempt, doubled]
 
 
-@app.task(handles_cancel=True)
+@app.task(handles_cancel="strict")
 def saga() -> None:
     job = current_job()
 
@@ -85,9 +85,11 @@ def saga() -> None:
         job.step("copy", copy)
     except Canceled:
         job.report(text="undoing")
-        job.publish("undone", not job.cancel_requested)
-        job.wait("confirmed")
-        job.step("deploy", lambda: os.kill(int(Path("worker").read_text()), signal.SIGTERM))
+        is_told = not job.cancel_requested
+        with job.uncancelable():
+            job.publish("undone", is_told)
+            job.wait("confirmed")
+            job.step("deploy", lambda: os.kill(int(Path("worker").read_text()), signal.SIGTERM))
         for number in range(900):
             job.step(f"row-{number}", time.sleep, 0.1)
 
