@@ -67,8 +67,8 @@ func prepare[A any](defined *definition, arguments A, options []Option) Submissi
 	if all.timeLimit != defined.settings.timeLimit || len(all.aliases) != len(defined.settings.aliases) {
 		return Submission{err: errorf(ErrInvalid, "%s: TimeLimit and Aliases cannot be set on a submission; set them on the definition", defined.name)}
 	}
-	if all.cancelRule != defined.settings.cancelRule {
-		return Submission{err: errorf(ErrInvalid, "%s: HandlesCancel cannot be set on a submission, nor can HandlesCancelStrictly; set it on the definition", defined.name)}
+	if all.handlesCancel != defined.settings.handlesCancel {
+		return Submission{err: errorf(ErrInvalid, "%s: HandlesCancelStrictly cannot be set on a submission; set it on the definition", defined.name)}
 	}
 	all.request.Payload = payload
 	all.labelSharedKey()

@@ -62,7 +62,7 @@ func (w *Worker) attempt(ctx context.Context, known *handler, jobs []*Job, done 
 	var valid []*Job
 	for at, job := range jobs {
 		job.watched = watched
-		job.journal.SetCancelRule(known.settings.cancelRule)
+		job.journal.SetHandlesCancel(known.settings.handlesCancel)
 		if err := known.decode(job); err == nil {
 			valid = append(valid, job)
 		} else {
@@ -96,7 +96,7 @@ func (w *Worker) callHandler(ctx context.Context, known *handler, jobs []*Job) e
 			return jobs[0].itemErr
 		}
 		setContexts(ctx)
-		if known.settings.cancelRule != steps.Unhandled {
+		if known.settings.handlesCancel {
 			jobs[0].journal.SetRoot()
 		}
 		return known.call(ctx, live)

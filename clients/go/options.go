@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -37,7 +36,7 @@ type settings struct {
 	timeLimit time.Duration
 	aliases   []string
 
-	cancelRule steps.CancelRule
+	handlesCancel bool
 
 	hasPriority, hasKeyOption, sharesKey bool
 }
@@ -283,13 +282,7 @@ func TimeLimit(span time.Duration) Option {
 // steps: every other new step, wait, child, [Publish] and [Reply] returns [ErrCanceled], in all goroutines and replays.
 // The handler's context stays valid. It is valid only in definitions.
 func HandlesCancelStrictly() Option {
-	return option(func(s *settings) { s.cancelRule = steps.Strict })
-}
-
-// HandlesCancel is like [HandlesCancelStrictly], for existing handlers that compensate outside [Uncancelable]. Steps may
-// still start after a cancellation, and a handler that has caught an error may complete without receiving [ErrCanceled].
-func HandlesCancel() Option {
-	return option(func(s *settings) { s.cancelRule = steps.Lenient })
+	return option(func(s *settings) { s.handlesCancel = true })
 }
 
 // Aliases sets previous names, which queued tasks may still use. It is valid only in definitions.

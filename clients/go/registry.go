@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/catalystcommunity/corndogs/clients/go/internal/steps"
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
@@ -55,7 +54,7 @@ func register[A any](worker *Worker, defined *definition, batch Batch, call func
 // warnAboutHandlers logs the options that can't have their effect. It follows the last registration.
 func (w *Worker) warnAboutHandlers() {
 	for at, known := range w.handlers {
-		if known.batch.Size > 0 && known.settings.cancelRule != steps.Unhandled {
+		if known.batch.Size > 0 && known.settings.handlesCancel {
 			w.client.warnOnce(known.name + ": a batch handler cannot handle cancellations, because it has no durable steps")
 		}
 		for _, earlier := range w.handlers[:at] {

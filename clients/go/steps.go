@@ -35,7 +35,7 @@ func Step[T any](ctx context.Context, name string, work func(context.Context) (T
 		job.journal.Store.WarnOnce(fmt.Sprintf("step %q did not run, because its task was already suspended", name))
 	}
 	job, own := JobFrom(ctx), &steps.Operation{Name: name, Events: []string{name}}
-	if ctx, err = job.beginWork(job.nested(ctx, name), own); err != nil {
+	if ctx, err = job.begin(job.nested(ctx, name), own, true); err != nil {
 		return value, err
 	}
 	defer own.Leave()
@@ -86,21 +86,17 @@ func StepKey(ctx context.Context) string {
 // Uncancelable returns a context whose steps and waits run although the task is canceled. Use it for compensations.
 // It ends with ctx, unless that is canceled with the cause ErrCanceled, as by an errgroup.
 func Uncancelable(ctx context.Context) context.Context {
-	protect := func() {}
 	if job := JobFrom(ctx); job.watched != nil && StepKey(ctx) == "" {
-		if ctx = contexts.Detach(ctx, job.watched, ErrCanceled); !job.journal.IsStrict() {
-			protect = job.journal.EnterUncancelable()
-		}
+		ctx = contexts.Detach(ctx, job.watched, ErrCanceled)
 	}
-	return context.WithValue(ctx, uncancelableKey{}, protect)
+	return context.WithValue(ctx, uncancelableKey{}, true)
 }
 
 // CancelRequested reports whether a cancellation is pending, as of the last heartbeat. A long step can then return
 // [ErrCanceled]. See [HandlesCancelStrictly].
 func CancelRequested(ctx context.Context) bool {
 	journal := JobFrom(ctx).journal
-	return journal != nil && ctx.Value(uncancelableKey{}) == nil && journal.Store.IsCanceling() &&
-		(journal.IsStrict() || !journal.HasRaisedCancel.Load())
+	return journal != nil && ctx.Value(uncancelableKey{}) == nil && journal.Store.IsCanceling()
 }
 
 // Patched returns false, now and in every replay, if the task passed this point before this call was deployed.
@@ -125,28 +121,15 @@ func (j *Job) nested(ctx context.Context, name string) context.Context {
 	return ctx
 }
 
-// beginWork is like begin, for a step, wait or child, which a cancellation prevents.
-func (j *Job) beginWork(ctx context.Context, own *steps.Operation) (context.Context, error) {
-	if j.journal != nil && !j.journal.IsStrict() {
-		own.OnCancel = j.onCancel(ctx)
-		if err := j.journal.StopIfCanceled(own); err != nil {
-			return nil, err
-		}
-	}
-	return j.begin(ctx, own, true)
-}
-
 // begin enters an operation, which must leave unless there is an error. It returns the operation's context.
 func (j *Job) begin(ctx context.Context, own *steps.Operation, reserves bool) (context.Context, error) {
 	if j.journal == nil || j.hasEnded.Load() {
 		return nil, errorf(ErrInvalid, "step %q requires the context of a running handler of a single task", own.Name)
 	}
-	own.OnCancel, own.IsNested = cmp.Or(own.OnCancel, j.onCancel(ctx)), StepKey(ctx) != ""
+	own.OnCancel, own.IsNested = j.onCancel(ctx), StepKey(ctx) != ""
 	// An errgroup may cancel the context at another point in each run, so only the server's response makes replays agree.
-	isLeftToServer := j.journal.IsStrict() && !own.IsNested && j.isEndedByCancel(ctx)
-	if protect, ok := ctx.Value(uncancelableKey{}).(func()); ok && !own.IsNested {
-		protect()
-	} else if !own.IsNested && (isLeftToServer || !j.journal.IsStrict() && j.journal.CompensatesUnprotected()) {
+	isLeftToServer := own.OnCancel != "" && !own.IsNested && j.isEndedByCancel(ctx)
+	if isLeftToServer && own.OnCancel == wire.Strict {
 		ctx = contexts.Detach(ctx, j.watched, ErrCanceled)
 	}
 	// A replay may reach a saved step only after a sibling's failure, and the handler needs its value to undo it.

@@ -81,11 +81,7 @@ func CancelChild(ctx context.Context, name string) (isCanceled bool, err error) 
 		isCanceled = step.ChildOutcome != StateCompleted
 		return nil
 	}
-	if ctx.Value(uncancelableKey{}) == nil {
-		// Uncancelable would imply that the handler protects its compensations.
-		ctx = context.WithValue(ctx, uncancelableKey{}, true)
-	}
-	err = Await(ctx, Awaited{wait: wire.Wait{Name: name + "/cancel", CancelChild: name}, source: wire.FromChild, decode: decode})
+	err = Await(Uncancelable(ctx), Awaited{wait: wire.Wait{Name: name + "/cancel", CancelChild: name}, source: wire.FromChild, decode: decode})
 	return isCanceled, err
 }
 
@@ -223,7 +219,7 @@ func withWaits(ctx context.Context, own *steps.Operation, all []Awaited, reserve
 	for _, awaited := range all {
 		own.Events = append(own.Events, awaited.wait.Name)
 	}
-	if ctx, err = job.beginWork(ctx, own); err != nil {
+	if ctx, err = job.begin(ctx, own, true); err != nil {
 		return err
 	}
 	defer own.Leave()

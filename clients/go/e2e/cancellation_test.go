@@ -3,7 +3,6 @@ package e2e
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -90,34 +89,15 @@ func TestASavedStepReturnsItsValueAfterASiblingHasFailed(t *testing.T) {
 	equal(t, calls.Load(), 1)
 }
 
-func TestAnUnprotectedChildOutlastsItsHandler(t *testing.T) {
+func TestAnUncancelableChildOutlastsItsHandler(t *testing.T) {
 	equal(t, canceledInPlace(t, func(ctx context.Context) error {
 		return <-fanOut(2, func(n int) error {
 			if err := nap(ctx, n); n == 0 {
 				return err
 			}
-			return errorOf(corndogs.Call[corndogs.None](ctx, "refund", note.With(number{})))
+			return errorOf(corndogs.Call[corndogs.None](corndogs.Uncancelable(ctx), "refund", note.With(number{})))
 		})
 	}), 1)
-}
-
-func TestAHandlerMayRunAStepAfterItsCompensation(t *testing.T) {
-	var calls atomic.Int32
-	canceledInPlace(t, func(ctx context.Context) error {
-		both(func(n int) error { return nap(ctx, n) })
-		return errors.Join(countStep(corndogs.Uncancelable(ctx), "refund", &calls), countStep(ctx, "notify", &calls))
-	})
-	equal(t, calls.Load(), 2)
-}
-
-func TestASingleGoroutineMayRunAStepAfterItsCompensation(t *testing.T) {
-	var calls atomic.Int32
-	canceledInPlace(t, func(ctx context.Context) error {
-		return <-fanOut(1, func(n int) error {
-			return errors.Join(nap(ctx, n), countStep(corndogs.Uncancelable(ctx), "refund", &calls), countStep(ctx, "notify", &calls))
-		})
-	})
-	equal(t, calls.Load(), 2)
 }
 
 func TestACancellationStopsAHandlerAfterItsUncancelableWork(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/corndogstest"
 )
 
-var flow = corndogs.NewFunc[number, int64]("flow", corndogs.HandlesCancel())
+var flow = corndogs.NewFunc[number, int64]("flow", corndogs.HandlesCancelStrictly())
 
 // replayed runs a flow in place, and restarts it after each step.
 func replayed(t *testing.T, handler func(context.Context, number) (int64, error), options ...corndogs.Option) (corndogs.Pending[int64], error) {

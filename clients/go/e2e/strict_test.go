@@ -60,12 +60,6 @@ func TestStrictRuleIgnoresCaughtFailures(t *testing.T) {
 	equal(t, strictlyCanceled(t, continuesAfterAFailure)["charge"], "canceled")
 }
 
-func TestLenientRuleWarnsInPlaceWhenItPostponesACancellation(t *testing.T) {
-	log := defaultLog(t)
-	must(replayed(t, func(ctx context.Context, _ number) (int64, error) { return 0, continuesAfterAFailure(ctx) }, corndogs.InPlaceCancelAt(time.Minute)))(t)
-	equal(t, log.count("continues with its steps"), 1)
-}
-
 func TestStrictRuleSavesTheCancellationOfABranchWhoseContextHasEnded(t *testing.T) {
 	sources := strictlyCanceled(t, func(ctx context.Context) error {
 		var mu sync.Mutex

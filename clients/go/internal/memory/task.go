@@ -2,7 +2,6 @@ package memory
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -38,7 +37,7 @@ type Task struct {
 	// Why a child was rejected, which makes the task dead.
 	rejection error
 
-	isRunning, handlesCancel, wasTold, isCompensating bool
+	isRunning, handlesCancel, wasTold bool
 	// The host reads it while the world is locked.
 	isCanceling atomic.Bool
 }
@@ -94,7 +93,7 @@ func (t *Task) ClearSteps(readSignals []string) {
 		}
 	}
 	clear(t.waits)
-	t.opened, t.order, t.handlesCancel, t.isCompensating = nil, "", false, false
+	t.opened, t.order, t.handlesCancel = nil, "", false
 }
 
 // Load implements steps.Store.
@@ -111,10 +110,7 @@ func (t *Task) Load() (wire.Steps, error) {
 func (t *Task) Begin(request wire.BeginStep) (wire.Step, error) {
 	defer t.lock()()
 	t.catch(request.Caught)
-	if t.handlesCancel = request.OnCancel != ""; t.postponesCancel(request.OnCancel) {
-		t.WarnOnce(fmt.Sprintf("a canceled task of %q continues with its steps, because its handler has caught an error; "+
-			"use HandlesCancelStrictly, and put compensations inside Uncancelable", t.Request.Metadata["function"]))
-	}
+	t.handlesCancel = request.OnCancel != ""
 	switch known := t.steps[request.Name]; {
 	case known.IsFinal():
 	case t.deliversCancel(request.OnCancel):
@@ -151,9 +147,6 @@ func (t *Task) Suspend(request wire.Suspend) (found []wire.Step, err error) {
 		return t.poll(request), t.check()
 	}
 	t.handlesCancel = request.Waits[0].OnCancel != ""
-	t.isCompensating = t.isCompensating && !slices.ContainsFunc(request.Waits, func(wait wire.Wait) bool {
-		return wait.Child == nil && wait.CancelChild == "" && t.steps[wait.Name].Source == ""
-	})
 	for !t.resolve(&request) && !request.KeepsLease && t.check() == nil {
 		if t != t.world.root {
 			t.awaited = &request
@@ -215,18 +208,13 @@ func (t *Task) catch(all []wire.Caught) {
 			t.write(wire.Step{Name: caught.Name, Source: wire.FromFailure, Failure: *caught.Failure, Value: caught.Value})
 		}
 		step := t.steps[caught.Name]
-		step.IsHandled, t.isCompensating = true, t.isCompensating || !caught.IsProtected
+		step.IsHandled = true
 		t.steps[caught.Name] = step
 	}
 }
 
 func (t *Task) deliversCancel(onCancel string) bool {
-	isDue := onCancel == wire.Always || onCancel == wire.Raise && !t.wasTold
-	return t.isCanceling.Load() && (onCancel == wire.Strict || isDue && !t.isCompensating)
-}
-
-func (t *Task) postponesCancel(onCancel string) bool {
-	return t.isCanceling.Load() && t.isCompensating && !t.wasTold && (onCancel == wire.Always || onCancel == wire.Raise)
+	return t.isCanceling.Load() && onCancel == wire.Strict
 }
 
 func (t *Task) deliverCancel(name string) {

@@ -10,21 +10,12 @@ import (
 // Marks the point at which the cancellation had reached all concurrent operations.
 const branchesMarker = "cancellation/branches"
 
-// CancelRule specifies how a handler learns of its task's cancellation.
-type CancelRule int
-
-const (
-	// Unhandled ends the task without its handler.
-	Unhandled CancelRule = iota
-	// Lenient guesses which operations are compensations; see lenient.go.
-	Lenient
-	// Strict lets only the operations inside Uncancelable begin.
-	Strict
-)
+// Workers up to 0.7.0 saved this marker. It must not count as a value that a replay has yet to reach.
+const unprotectedMarker = "cancellation/unprotected"
 
 // cancellation is what the branches of one run know about their task's cancellation.
 type cancellation struct {
-	rule CancelRule
+	handlesCancel bool
 	// The handler's own goroutine.
 	root string
 	// Whether another goroutine has received the cancellation, or was in an operation when the handler ended.
@@ -33,25 +24,18 @@ type cancellation struct {
 	isReleased, hasHandlerEnded bool
 }
 
-// SetCancelRule must precede the handler.
-func (j *Journal) SetCancelRule(rule CancelRule) {
-	j.rule = rule
-}
-
-// IsStrict reports whether the strict rule applies.
-func (j *Journal) IsStrict() bool {
-	return j.rule == Strict
+// SetHandlesCancel must precede the handler.
+func (j *Journal) SetHandlesCancel(handlesCancel bool) {
+	j.handlesCancel = handlesCancel
 }
 
 // OnCancel returns how the server treats an operation if the task is canceled.
 func (j *Journal) OnCancel(isUncancelable bool) string {
 	switch {
-	case j.rule == Unhandled:
+	case !j.handlesCancel:
 		return ""
 	case isUncancelable:
 		return wire.Defer
-	case j.rule == Lenient:
-		return j.lenientOnCancel()
 	}
 	return wire.Strict
 }
@@ -78,13 +62,13 @@ func (j *Journal) hasCancelSpread() bool {
 
 // awaitsCancel reports whether the server ends the operation's waits once the task is canceled.
 func (o *Operation) awaitsCancel() bool {
-	return o.OnCancel == wire.Always || o.OnCancel == wire.Strict
+	return o.OnCancel == wire.Strict
 }
 
 // PassesCancel reports whether a child's outcome stands for the task's cancellation. The server saves a canceled child's
 // own outcome if that child began after it.
 func (o *Operation) PassesCancel(step wire.Step) bool {
-	if step.ChildOutcome != "canceled" || !o.journal.IsStrict() || !o.awaitsCancel() {
+	if step.ChildOutcome != "canceled" || !o.awaitsCancel() {
 		return false
 	}
 	marker := o.journal.Find(branchesMarker)
@@ -103,7 +87,7 @@ func (o *Operation) releaseCancelIfDue() {
 	case left > 0:
 		o.linger(left)
 	// With a later value, an earlier run has continued from here without the marker.
-	case (j.IsStrict() || len(j.operations) > 1 || goroutineID() != j.root) && !j.expectsBefore(afterAll):
+	case !j.expectsBefore(afterAll):
 		j.setMarker(branchesMarker)
 	default:
 		j.isReleased = true
@@ -115,9 +99,6 @@ func (o *Operation) releaseCancelIfDue() {
 func (j *Journal) RaiseCancel() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if !j.IsStrict() {
-		j.recordTold()
-	}
 	j.hasOthers = j.hasOthers || goroutineID() != j.root
 	j.HasRaisedCancel.Store(true)
 	return ErrCanceled
@@ -139,28 +120,19 @@ func (j *Journal) AwaitCompensations(ctx context.Context) {
 			own.sleep(shortPatience)
 		case left > 0:
 			own.linger(left)
-		case j.IsStrict():
-			return
 		default:
-			j.replayIfUnprotected()
 			return
 		}
 	}
 }
 
 func (j *Journal) mayHaveOtherBranches() bool {
-	if !j.IsStrict() {
-		return j.hasToldBranches()
-	}
-	// The marker is no evidence, because the strict rule always saves it.
+	// The marker is no evidence, because a sequential handler saves it too.
 	j.hasOthers = j.hasOthers || len(j.operations) > 0
 	return j.hasBranches || j.hasOthers
 }
 
-// isCompensating includes all waits under the strict rule: they soon end, and their branches may then compensate.
+// isCompensating includes all waits: they soon end, and their branches may then compensate.
 func (j *Journal) isCompensating() bool {
-	return slices.ContainsFunc(j.operations, func(o *Operation) bool {
-		return j.IsStrict() || !o.isBlocked() || o.OnCancel == wire.Defer || j.steps[o.Name].IsBackingOff ||
-			o.blockedOn.forAll && slices.ContainsFunc(o.blockedOn.waits, func(wait wire.Wait) bool { return wait.Child != nil })
-	})
+	return len(j.operations) > 0
 }

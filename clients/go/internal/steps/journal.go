@@ -84,7 +84,6 @@ type Journal struct {
 	ledger
 	turns
 	cancellation
-	guesses
 	isLoaded           bool
 	usedNames, running map[string]bool
 	activeAt, polledAt time.Time
@@ -102,7 +101,7 @@ func New(store Store, task *wire.Task) *Journal {
 func (j *Journal) prepare() {
 	if j.usedNames == nil {
 		j.ledger, j.usedNames, j.running = newLedger(), map[string]bool{}, map[string]bool{}
-		j.leftAt, j.told, j.polledAt = map[string]time.Time{}, map[string]bool{}, time.Now()
+		j.leftAt, j.polledAt = map[string]time.Time{}, time.Now()
 	}
 }
 

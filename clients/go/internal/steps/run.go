@@ -84,9 +84,9 @@ func (j *Journal) write(request wire.SaveStep, onCancel string) (step wire.Step,
 	return step, j.CheckSource(step, wire.FromWorker)
 }
 
-// announce precedes a value without a function. Only the strict rule lets a cancellation take its place.
+// announce precedes a value without a function, whose place a cancellation may take.
 func (j *Journal) announce(name, onCancel string) error {
-	if !j.IsStrict() {
+	if onCancel == "" {
 		return j.flush(name, onCancel)
 	}
 	return j.begin(wire.BeginStep{Name: name, OnCancel: onCancel, Caught: j.dueBefore(name)})

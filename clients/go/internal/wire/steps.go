@@ -16,9 +16,7 @@ const (
 
 // The values of OnCancel. It is empty if the handler doesn't handle cancellation.
 const (
-	Raise  = "ON_CANCEL_RAISE"
 	Defer  = "ON_CANCEL_DEFER"
-	Always = "ON_CANCEL_ALWAYS"
 	Strict = "ON_CANCEL_STRICT"
 )
 
@@ -81,7 +79,6 @@ type Caught struct {
 	Failure             *StepFailure `json:"failure,omitempty"`
 	FallbackMaxAttempts Int          `json:"fallbackMaxAttempts,omitempty"`
 	Value               []byte       `json:"value,omitempty"`
-	IsProtected         bool         `json:"isProtected,omitempty"`
 }
 
 // BeginStep is BeginStepRequest.

@@ -22,8 +22,6 @@ var (
 	valuesTask = corndogs.NewFunc[values, object]("values")
 	bulkTask   = corndogs.NewFunc[item, int64]("bulk")
 
-	cancelRules = map[string]corndogs.Option{"cancelable": corndogs.HandlesCancel(), "strict": corndogs.HandlesCancelStrictly()}
-
 	// Closed when waiting handlers may continue.
 	gone  = make(chan struct{})
 	letGo = sync.OnceFunc(func() { close(gone) })

@@ -225,9 +225,7 @@ func runInPlace(ctx context.Context, asked request) (object, error) {
 	client := corndogs.OpenInPlace(func(worker *corndogs.Worker) {
 		actTask.Handle(worker, act)
 		corndogs.NewFunc[steps, any]("staged", corndogs.InState("paid")).Handle(worker, act)
-		for name, rule := range cancelRules {
-			corndogs.NewFunc[steps, any](name, rule).Handle(worker, act)
-		}
+		corndogs.NewFunc[steps, any]("strict", corndogs.HandlesCancelStrictly()).Handle(worker, act)
 	}, settings...)
 	options := []corndogs.Option{corndogs.MaxAttempts(1)}
 	for _, input := range asked.Inputs {
@@ -345,10 +343,8 @@ func work(client *corndogs.Client, asked request) {
 		corndogs.NewFunc[steps, any]("staged", corndogs.Queue(asked.Queue), corndogs.InState(asked.Stage)).Handle(worker, act)
 	}
 	limit, attempts := corndogs.TimeLimit(asked.TimeLimit.span()), corndogs.MaxAttempts(cmp.Or(asked.MaxAttempts, corndogs.Unlimited))
-	for name, rule := range cancelRules {
-		if slices.Contains(asked.Functions, name) {
-			corndogs.NewFunc[steps, any](name, limit, attempts, rule).Handle(worker, act)
-		}
+	if slices.Contains(asked.Functions, "strict") {
+		corndogs.NewFunc[steps, any]("strict", limit, attempts, corndogs.HandlesCancelStrictly()).Handle(worker, act)
 	}
 	if asked.Functions == nil || slices.Contains(asked.Functions, "act") {
 		corndogs.NewFunc[steps, any]("act", limit, attempts).Handle(worker, act)
