@@ -30,6 +30,10 @@ export function defineTask<Input = void, Result = void>(
 ): TaskDefinition<Input, Result>;
 export function defineTask(name: string, options: AnyDefinition["options"] = {}): AnyDefinition {
   if (typeof name !== "string" || !name) throw new TypeError("defineTask: the first argument must be the task's name");
+  if (options.handlesCancel && options.handlesCancel !== "strict") {
+    const remedy = 'put all compensations and cleanup inside `uncancelable`, and then set handlesCancel: "strict"';
+    throw new TypeError(`${name}: handlesCancel: ${options.handlesCancel} is not supported; ${remedy}`);
+  }
   const definition = {
     name,
     queue: options.queue || "default",

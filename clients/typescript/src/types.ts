@@ -103,9 +103,9 @@ export interface TaskOptions<Args> extends CommonOptions {
   timeLimit?: Span | "off";
   /**
    * With `"strict"`, once the task is canceled, every new step, wait, child, `publish` and `reply` outside `uncancelable`
-   * throws `Canceled`, so that the handler can compensate. `true` selects the earlier rules; see the upgrade guide.
+   * throws `Canceled`, so that the handler can compensate.
    */
-  handlesCancel?: boolean | "strict";
+  handlesCancel?: false | "strict";
   /** Previous names, which queued tasks may still use. */
   aliases?: readonly string[];
 }

@@ -192,10 +192,9 @@ export interface CaughtError {
   failure?: StepFailure;
   value?: string;
   fallbackMaxAttempts?: number;
-  isProtected?: boolean;
 }
 
-export type OnCancel = "ON_CANCEL_RAISE" | "ON_CANCEL_DEFER" | "ON_CANCEL_ALWAYS" | "ON_CANCEL_STRICT" | undefined;
+export type OnCancel = "ON_CANCEL_DEFER" | "ON_CANCEL_STRICT" | undefined;
 
 export interface BeginStep {
   name: string;

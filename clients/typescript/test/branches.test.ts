@@ -9,7 +9,7 @@ import { aborted, recorder } from "./helpers.js";
 
 const log = recorder();
 const client = new Client({ logger: log, fetch: () => assert.fail("a server was called"), retryFor: { milliseconds: 1 } });
-const flow = defineTask<void, unknown>("flow", { handlesCancel: true, unique: () => "key" });
+const flow = defineTask<void, unknown>("flow", { handlesCancel: "strict", unique: () => "key" });
 const CANCEL = [{ at: { hours: 1 }, cancel: true }] as const;
 const DAY = { days: 1 };
 
@@ -94,13 +94,14 @@ for (const replay of [false, true]) {
     };
     assert.equal(await stateOf(handler, { replay, inputs: CANCEL }), "canceled");
     assert.deepEqual(effects, ["book-a", "book-b", "undo-a", "undo-b"]);
-    assert.match(log.lines.join(), /step book-c did not begin/);
   });
 
-  test(`branches compensate outside uncancelable, with replay ${replay}`, async () => {
+  test(`each branch compensates inside uncancelable, with replay ${replay}`, async () => {
     const undone: string[] = [];
-    const handler = ({ step, wait }: Job) =>
-      Promise.all(["a", "b"].map((part) => wait(part).catch(onCanceled(() => step(`undo-${part}`, () => undone.push(part))))));
+    const handler = ({ step, wait, uncancelable }: Job) => {
+      const undo = (part: string) => uncancelable(() => step(`undo-${part}`, () => undone.push(part)));
+      return Promise.all(["a", "b"].map((part) => wait(part).catch(onCanceled(() => undo(part)))));
+    };
     assert.equal(await stateOf(handler, { replay, inputs: CANCEL }), "canceled");
     assert.deepEqual(undone, ["a", "b"]);
   });

@@ -15,10 +15,10 @@ interface Flow extends Job {
   cancel(): Promise<unknown>;
 }
 
-async function run(handlesCancel: true | "strict", replay: boolean, handler: (flow: Flow) => unknown) {
+async function run(replay: boolean, handler: (flow: Flow) => unknown) {
   const [log, effects] = [recorder(), [] as string[]];
   const client = new Client({ logger: log });
-  const flow = defineTask<void, unknown>("flow", { handlesCancel });
+  const flow = defineTask<void, unknown>("flow", { handlesCancel: "strict" });
   const worker = new Worker(client).handle(flow, (_, job) =>
     handler({
       ...job,
@@ -38,7 +38,7 @@ function onCanceled(compensate: () => Promise<unknown>) {
 }
 
 /** The first `width` items are copied before the cancellation, and the rest wait for a permit. */
-function fanOut(width: number, isProtected: boolean) {
+function fanOut(width: number) {
   return ({ effect, sleep, uncancelable }: Flow) => {
     const [semaphore, copied] = [new Semaphore(width), [] as number[]];
     const copy = async (n: number) => {
@@ -48,7 +48,7 @@ function fanOut(width: number, isProtected: boolean) {
     };
     const cleanUp = () => Promise.all(copied.map((n) => effect(`delete-${n}`)));
     const copies = Promise.all(ITEMS.map((n) => semaphore.run(() => copy(n))));
-    return copies.catch(onCanceled(() => (isProtected ? uncancelable(cleanUp) : cleanUp())));
+    return copies.catch(onCanceled(() => uncancelable(cleanUp)));
   };
 }
 
@@ -60,16 +60,16 @@ async function afterCaughtFailure({ step, effect, cancel, uncancelable }: Flow):
 
 for (const replay of [false, true]) {
   test(`the strict rule stops branches behind a mutex, with replay ${replay}`, async () => {
-    const { state, effects } = await run("strict", replay, fanOut(1, true));
+    const { state, effects } = await run(replay, fanOut(1));
     assert.deepEqual([state, effects], ["canceled", ["copy-0", "delete-0"]]);
   });
 
   test(`the strict rule ignores caught failures, with replay ${replay}`, async () => {
-    assert.deepEqual(await run("strict", replay, afterCaughtFailure), { state: "canceled", effects: ["refund"], log: "" });
+    assert.deepEqual(await run(replay, afterCaughtFailure), { state: "canceled", effects: ["refund"], log: "" });
   });
 
   test(`the strict rule publishes only inside uncancelable, with replay ${replay}`, async () => {
-    const { effects } = await run("strict", replay, async ({ cancel, publish, patched, effect, uncancelable }) => {
+    const { effects } = await run(replay, async ({ cancel, publish, patched, effect, uncancelable }) => {
       await cancel();
       await publish("outside", 1).catch(async (error) => {
         if (!(error instanceof Canceled)) throw error;
@@ -80,33 +80,8 @@ for (const replay of [false, true]) {
     assert.deepEqual(effects, ["undo"]);
   });
 
-  test(`an unprotected cleanup leaves no copy behind a semaphore, with replay ${replay}`, async () => {
-    const { state, effects } = await run(true, replay, fanOut(2, false));
+  test(`a cleanup leaves no copy behind a semaphore, with replay ${replay}`, async () => {
+    const { state, effects } = await run(replay, fanOut(2));
     assert.deepEqual([state, effects], ["canceled", ["copy-0", "copy-1", "delete-0", "delete-1"]]);
   });
-
-  test(`nested unprotected compensations all run, with replay ${replay}`, async () => {
-    const { effects } = await run(true, replay, ({ wait, effect }) => {
-      const branch = (name: string) =>
-        wait(name)
-          .catch(onCanceled(() => effect(`${name}-inner`)))
-          .finally(() => effect(`${name}-middle`))
-          .catch(onCanceled(() => effect(`${name}-outer`)));
-      return Promise.allSettled(["a", "b"].map(branch));
-    });
-    assert.equal(effects.length, 6);
-  });
-
-  test(`unprotected compensations run with or without a test of the error, with replay ${replay}`, async () => {
-    const { effects } = await run(true, replay, ({ wait, effect }) =>
-      Promise.all([wait("a").catch(onCanceled(() => effect("undo-a"))), wait("b").catch(() => effect("undo-b"))]),
-    );
-    assert.deepEqual(effects, ["undo-a", "undo-b"]);
-  });
 }
-
-test("the lenient rules warn when they postpone a cancellation", async () => {
-  const { state, log } = await run(true, false, afterCaughtFailure);
-  assert.equal(state, "completed");
-  assert.match(log, /a canceled task of "flow" continues with its steps/);
-});

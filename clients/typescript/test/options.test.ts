@@ -126,11 +126,16 @@ test("equal key templates of one queue warn at startup", () => {
   assert.deepEqual([count(/same unique keys/), count(/first and second build the same unique keys/)], [1, 1]);
 });
 
+test("handlesCancel rejects other values, and names the remedy", () => {
+  for (const handlesCancel of [true, "Strict"])
+    assert.throws(() => defineTask("saga", { handlesCancel } as object), /`uncancelable`.*handlesCancel: "strict"/);
+});
+
 test("options without an effect warn once", async () => {
   const { client, worker, count } = setUp();
   const slow = defineTask("slow", { timeLimit: { milliseconds: 1 } });
   worker.handle(slow, () => sleep(5)).handle(reserve, () => {});
-  worker.handle(defineTask("typo", { timelimit: 1, handlesCancel: "Strict" } as object), () => {});
+  worker.handle(defineTask("typo", { timelimit: 1 } as object), () => {});
   worker.handleBatch(defineTask("bulk", { handlesCancel: "strict" }), { size: 2 }, () => {});
   const ignored = [
     { uniqueMode: "replace" },
@@ -146,7 +151,6 @@ test("options without an effect warn once", async () => {
   });
   const warnings = [
     /option timelimit/,
-    /handlesCancel: Strict/,
     /on a batch handler/,
     /without `unique`/,
     /needs a `delay`/,

@@ -78,7 +78,7 @@ test("a winston transport stores the line that it writes, without colors", async
 });
 
 test("the mode failed keeps the log of a handler that returns after a cancellation", async (t) => {
-  const [stream, task] = [taskLogStream(), define("canceled", { handlesCancel: true })];
+  const [stream, task] = [taskLogStream(), define("canceled", { handlesCancel: "strict" })];
   const handler = async (_: unknown, job: Job) => {
     // The server lets a handler clean up only after its first step.
     await job.step("first", () => 1);

@@ -41,7 +41,6 @@ const KINDS = [
 
 const program = z.strictObject({ steps: z.array(z.any()) });
 const act = corndogs.defineTask("act", { input: program, keepResult: true });
-const cancelable = corndogs.defineTask("cancelable", { input: program, keepResult: true, handlesCancel: true });
 const strict = corndogs.defineTask("strict", { input: program, keepResult: true, handlesCancel: "strict" });
 const staged = (state: string, queue?: string) => corndogs.defineTask("staged", { input: program, queue, state });
 const bulk = corndogs.defineTask<{ n: number; mode: string }, number>("bulk");
@@ -194,7 +193,7 @@ async function valuesOf(steps: Loose[] | undefined, job: Job): Promise<unknown[]
 }
 
 const lastOf = async (steps: Loose[] | undefined, job: Job) => (await valuesOf(steps, job)).at(-1) ?? null;
-const definitionOf = (name: string) => [cancelable, strict].find((each) => each.name === name) ?? act;
+const definitionOf = (name: string) => (name === strict.name ? strict : act);
 const targetOf = ({ uuid, queue, unique_key }: Loose) => uuid ?? { queue, unique: unique_key };
 const timeoutOf = (seconds: number) => AbortSignal.timeout(Math.ceil(seconds * 1000));
 const child = ({ function: name, steps, queue, max_attempts = 1 }: Loose) =>
@@ -207,7 +206,7 @@ function alternativeOf(step: Loose): Alternative {
 }
 
 async function runInPlace({ function: name, steps, replay, inputs = [] }: Loose): Promise<object> {
-  const worker = new Worker(client).handle(act, doSteps).handle(cancelable, doSteps).handle(strict, doSteps);
+  const worker = new Worker(client).handle(act, doSteps).handle(strict, doSteps);
   worker.handle(staged("paid"), doSteps);
   let outcome = {};
   const test = async () => {
@@ -424,7 +423,7 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
     if (stage) worker.handle(staged(stage, queue), doSteps);
     if (batch_size) worker.handleBatch(bulk, { size: batch_size, linger: { seconds: linger_s } }, doBatch);
     const options = { maxAttempts: max_attempts, timeLimit: time_limit_s && { seconds: time_limit_s } };
-    for (const each of [act, cancelable, strict])
+    for (const each of [act, strict])
       if (functions.includes(each.name)) worker.handle({ ...each, options: { ...each.options, ...options } }, doSteps);
     if (functions.includes("values")) {
       worker.handle(values, ({ integer, number, text, truth, moment, ...same }) => {

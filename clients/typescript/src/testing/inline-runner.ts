@@ -26,7 +26,7 @@ export class InlineRunner implements TaskHost {
   readonly replies = new Map<string, wire.Step>();
   readonly signals: TaskHost["signals"];
   readonly replay: boolean;
-  readonly warn: TaskHost["warn"];
+  readonly warn: (message: string) => void;
   readonly keys: InlineKeys;
   readonly #worker: Worker;
   /** By uuid, including those that have not started. */

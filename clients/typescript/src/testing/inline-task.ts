@@ -3,7 +3,6 @@
 import { randomUUID } from "node:crypto";
 import type { StepOperation } from "../link/messages.js";
 import { toBase64 } from "../platform.js";
-import { functionOf } from "../shared-keys.js";
 import * as wire from "../wire.js";
 import { InlineValues, type Message } from "./inline-values.js";
 import type { VirtualClock } from "./virtual-clock.js";
@@ -16,7 +15,6 @@ export interface TaskHost {
   readonly signals: ReadonlyMap<string, string>;
   /** By message id. */
   readonly replies: Map<string, wire.Step>;
-  warn(message: string): void;
   startChild(parent: InlineTask, wait: wire.Wait): InlineTask;
 }
 
@@ -38,7 +36,6 @@ export class InlineTask {
   readonly #children = new Map<string, InlineTask>();
   /** The children that were canceled because this task was. */
   readonly #canceledChildren = new Set<string>();
-  #isCompensating = false;
   #openedLosers = 0;
 
   /** `moved` is the task of an earlier stage, which this one continues. */
@@ -118,19 +115,16 @@ export class InlineTask {
   }
 
   #noteCaught(caught: wire.CaughtError[] = []): void {
-    for (const { name, failure, value, isProtected } of caught) {
+    for (const { name, failure, value } of caught) {
       const maxAttempts = Number(this.task.maxAttempts) || Infinity;
       const source = Number(failure?.count) >= maxAttempts ? "failure" : "pending";
       if (failure) this.values.write({ name, failure, value, source });
       Object.assign(this.values.steps.get(name) ?? {}, { isHandled: true });
-      this.#isCompensating ||= !isProtected;
     }
   }
 
   #mayCancelAt(onCancel: wire.OnCancel): boolean {
-    if (onCancel === "ON_CANCEL_STRICT") return this.task.isCanceling === true;
-    const isDue = onCancel === "ON_CANCEL_ALWAYS" || (onCancel === "ON_CANCEL_RAISE" && !this.wasToldOfCancel);
-    return isDue && this.task.isCanceling === true && !this.#isCompensating;
+    return onCancel === "ON_CANCEL_STRICT" && this.task.isCanceling === true;
   }
 
   #tellOfCancel(name: string): void {
@@ -144,20 +138,11 @@ export class InlineTask {
     // A replay must get the error that the handler has caught, to reach the later values.
     const isLast = () => [...this.values.steps.values()].findLast(({ source }) => source !== "canceled")?.name === name;
     const { failure, value } = this.values.steps.get(name) ?? {};
-    this.#warnIfPostponed(onCancel);
     if (this.values.isFinal(name)) return;
     if (failure && !failure.hasPolicy && !isLast()) {
-      if (onCancel === "ON_CANCEL_STRICT" && this.task.isCanceling)
-        this.values.write({ name, value, failure, source: "failure", isHandled: true });
+      if (this.#mayCancelAt(onCancel)) this.values.write({ name, value, failure, source: "failure", isHandled: true });
     } else if (this.#mayCancelAt(onCancel)) this.#tellOfCancel(name);
     else if (!this.values.steps.has(name)) this.values.write({ name, source: "pending" });
-  }
-
-  #warnIfPostponed(onCancel: wire.OnCancel): void {
-    const mayPostpone = onCancel === "ON_CANCEL_ALWAYS" || onCancel === "ON_CANCEL_RAISE";
-    if (!(mayPostpone && this.task.isCanceling && !this.wasToldOfCancel && this.#isCompensating)) return;
-    const problem = `a canceled task of "${functionOf(this.task)}" continues with its steps, because its handler has caught an error`;
-    this.#host.warn(`${problem}; choose strict cancellation, and put compensations inside \`uncancelable\``);
   }
 
   #save({ name, value, failure: reported, retry, replyTo, order }: wire.SaveStep): void {
@@ -207,8 +192,6 @@ export class InlineTask {
     this.#noteCaught(caught);
     this.handlesCancel = waits.some(({ onCancel }) => onCancel);
     const fresh = this.#fresh(waits);
-    const isIdle = ({ name, child, cancelChild }: wire.Wait) => !child && !cancelChild && !this.values.steps.has(name);
-    if (fresh.some(isIdle) || waits.every(isIdle)) this.#isCompensating = false;
     for (const { name } of fresh) this.values.reserve(name);
     if (!this.#holds(request)) this.#deliverCancel(waits);
     for (const wait of fresh) this.#open(wait);

@@ -1,9 +1,7 @@
 /** Passes a task's cancellation to every branch of its handler; see proto/step-order.md. */
 
 import type { Canceled } from "../errors.js";
-import type * as wire from "../wire.js";
 import { type Journal, tolerateSuspensions } from "./journal.js";
-import { LenientCancel } from "./lenient-cancel.js";
 import { BRANCHES, type Operation, UNPROTECTED } from "./order.js";
 import type { Scheduler, Waiter } from "./scheduler.js";
 
@@ -12,13 +10,11 @@ const LINGER_MS = { outside: 1000, inside: 60_000 };
 const INLINE_LINGER_MS = { outside: 20, inside: 1000 };
 
 function isUnaware({ waits }: Waiter): boolean {
-  return waits.some(({ onCancel }) => onCancel === "ON_CANCEL_ALWAYS" || onCancel === "ON_CANCEL_STRICT");
+  return waits.some(({ onCancel }) => onCancel === "ON_CANCEL_STRICT");
 }
 
 export class Cancellation {
   wasThrown = false;
-  /** Absent under the strict rule. */
-  readonly lenient: LenientCancel | undefined;
   readonly #journal: Journal;
   readonly #scheduler: Scheduler;
   readonly #lingerMs: typeof LINGER_MS;
@@ -28,15 +24,9 @@ export class Cancellation {
   constructor(journal: Journal, scheduler: Scheduler) {
     this.#journal = journal;
     this.#scheduler = scheduler;
-    this.lenient = journal.context.isStrict ? undefined : new LenientCancel(journal, scheduler);
     const { outside, inside } = journal.context.isInline ? INLINE_LINGER_MS : LINGER_MS;
     this.#lingerMs = { outside: Math.min(outside, journal.context.maxPauseMs), inside };
     for (const marker of [BRANCHES, UNPROTECTED]) journal.markUsed(marker);
-  }
-
-  /** What an operation outside `uncancelable` asks of the server. */
-  get onCancel(): wire.OnCancel {
-    return this.lenient ? this.lenient.onCancel : "ON_CANCEL_STRICT";
   }
 
   get #branchLingerMs(): number {
@@ -52,27 +42,25 @@ export class Cancellation {
     await (position ? this.#spreading : this.#scheduler.idle());
     await this.#scheduler.turn(operation);
     this.wasThrown = true;
-    this.lenient?.noteDelivery(error);
     tolerateSuspensions();
     throw error;
   }
 
   /** Holds the canceled operations until all others wait inside `uncancelable`. */
   async #spread(number: number): Promise<void> {
-    const [{ order, context }, scheduler] = [this.#journal, this.#scheduler];
+    const [{ order }, scheduler] = [this.#journal, this.#scheduler];
     await scheduler.idle(() => {
       if (order.head || scheduler.waiters.some(isUnaware)) return undefined;
       return Math.max(scheduler.patienceMs(number), this.#branchLingerMs);
     });
     order.skipBefore(number);
     // A later value shows that an earlier run has continued from here without the marker.
-    if ((context.isStrict || order.operations.size > 1) && !order.expectsBefore(Infinity)) await this.#journal.mark(BRANCHES);
+    if (!order.expectsBefore(Infinity)) await this.#journal.mark(BRANCHES);
     else order.cancelsAt = -1;
   }
 
   /** Runs the function of `uncancelable`. */
   async protect(work: () => unknown): Promise<unknown> {
-    this.lenient?.enterUncancelable();
     this.#openBlocks++;
     try {
       return await work();
@@ -83,20 +71,11 @@ export class Cancellation {
   }
 
   /** Follows a canceled handler's end. `Promise.all` throws its first error while the other branches still compensate. */
-  async finish(thrown: unknown): Promise<void> {
-    if (this.lenient && !this.lenient.hasToldBranches) return;
+  async finish(): Promise<void> {
     await this.#scheduler.idle(() => {
-      if (this.#journal.order.head || this.#scheduler.waiters.some((waiter) => this.#outlivesHandler(waiter))) return undefined;
+      // Any wait soon throws, and its branch may then compensate.
+      if (this.#journal.order.head || this.#scheduler.waiters.length > 0) return undefined;
       return this.#openBlocks > 0 ? this.#lingerMs.inside : this.#branchLingerMs;
     });
-    await this.lenient?.finish(thrown);
-  }
-
-  /** Under the strict rule, any wait soon throws, and its branch may then compensate. */
-  #outlivesHandler({ waits, needsAll }: Waiter): boolean {
-    const { context, values } = this.#journal;
-    const isCompensation = ({ name, child, onCancel }: wire.Wait) =>
-      onCancel === "ON_CANCEL_DEFER" || (needsAll && (child || values.has(name)));
-    return context.isStrict || waits.some(isCompensation);
   }
 }

@@ -28,8 +28,6 @@ export function* warningsOf(definition: AnyDefinition, isBatch: boolean, others:
   for (const option of Object.keys(options))
     if (!OF_DEFINITIONS.includes(option)) yield `${name}: ignoring the unknown option ${option}`;
   if (options.handlesCancel && isBatch) yield `${name}: handlesCancel has no effect on a batch handler`;
-  else if (options.handlesCancel && ![true, "strict"].includes(options.handlesCancel))
-    yield `${name}: ignoring handlesCancel: ${options.handlesCancel}; set it to "strict"`;
   const twin = others.find((other) => haveEqualKeys(definition, other));
   if (twin)
     yield `${twin.name} and ${name} build the same unique keys in queue ${queue}, so a live task of one prevents the other's; ${KEY_HINT}`;

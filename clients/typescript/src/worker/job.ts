@@ -210,14 +210,12 @@ export class Attempt implements CurrentAttempt {
   async run({ definition, timeLimitMs }: Registration, handler: () => unknown): Promise<unknown> {
     this.#definition = definition;
     this.#timeLimitMs = timeLimitMs;
-    let thrown: unknown;
     try {
       const value = await this.within(handler);
       const release = this.#durable?.journal.pendingRelease;
       if (release) throw release;
       return value;
     } catch (error) {
-      thrown = error;
       // The server archives the completion as a cancellation.
       if (error instanceof Canceled && this.#durable?.cancellation.wasThrown) return undefined;
       if (error instanceof Canceled && !this.task.isCanceling)
@@ -226,13 +224,13 @@ export class Attempt implements CurrentAttempt {
       if (unrecognized) await this.#durable?.steps.replayWithOriginalError(unrecognized);
       throw error;
     } finally {
-      if (this.#durable) await this.#close(this.#durable, thrown);
+      if (this.#durable) await this.#close(this.#durable);
     }
   }
 
-  async #close({ cancellation, journal }: Durable, thrown: unknown): Promise<void> {
+  async #close({ cancellation, journal }: Durable): Promise<void> {
     try {
-      if (cancellation.wasThrown) await cancellation.finish(thrown);
+      if (cancellation.wasThrown) await cancellation.finish();
     } finally {
       await journal.close();
     }
@@ -266,14 +264,12 @@ export class Attempt implements CurrentAttempt {
 
   #openJournal(perform: NonNullable<Listener["step"]>): Durable {
     const { isInline = false, now = Date.now } = this.#listener;
-    const rule = this.#definition?.options.handlesCancel;
     const journal = new Journal({
       task: this.task,
       perform,
       isInline,
       maxPauseMs: (this.#timeLimitMs ?? Infinity) / 4,
-      handlesCancel: rule === true || rule === "strict",
-      isStrict: rule === "strict",
+      handlesCancel: this.#definition?.options.handlesCancel === "strict",
       fallbackMaxAttempts: this.fallback?.fallbackMaxAttempts,
       signal: this.#aborter.signal,
       stopping: this.job.stopping,

@@ -32,8 +32,6 @@ export interface StepContext {
   /** The longest wait for branches that may not exist. It must not exhaust the time limit. */
   maxPauseMs: number;
   handlesCancel: boolean;
-  /** Whether the strict rule of cancellation applies. */
-  isStrict: boolean;
   fallbackMaxAttempts: number | undefined;
   signal: AbortSignal;
   stopping: AbortSignal;
@@ -210,8 +208,8 @@ export class Journal {
   }
 
   /** Saves a value whose presence changes later runs. */
-  async mark(name: string, json = "true"): Promise<void> {
-    await this.hold(name, () => this.save({ name, value: toBase64(json), isMarker: true }));
+  async mark(name: string): Promise<void> {
+    await this.hold(name, () => this.save({ name, value: toBase64("true"), isMarker: true }));
   }
 
   /** Opens a wait without suspending the task. */

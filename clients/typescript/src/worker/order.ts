@@ -4,7 +4,7 @@ import type * as wire from "../wire.js";
 
 /** Marks the point at which a cancellation had reached all concurrent operations. */
 export const BRANCHES = "cancellation/branches";
-/** Marks a handler that compensates outside `uncancelable`; see lenient-cancel.ts. */
+/** Saved by workers up to 0.7.0. It must not count as a value that a replay has yet to reach. */
 export const UNPROTECTED = "cancellation/unprotected";
 
 /** One call of the job, until it returns to the handler. */

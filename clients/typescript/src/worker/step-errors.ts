@@ -115,11 +115,6 @@ export class ThrownErrors {
     return [...this.#unrecognized].find(([name, copy]) => !isExpected(copy) && isCause(name, copy))?.[0];
   }
 
-  /** Keeps the latest errors from postponing a cancellation. */
-  protect(): void {
-    for (const caught of this.#unreported.values()) caught.isProtected = true;
-  }
-
   forget(name: string): void {
     this.#unreported.delete(name);
   }

@@ -102,24 +102,19 @@ export class Steps {
 
   onCancel(defers = this.#scope.isUncancelable): wire.OnCancel {
     if (!this.#journal.context.handlesCancel) return undefined;
-    return defers ? "ON_CANCEL_DEFER" : this.#cancellation.onCancel;
+    return defers ? "ON_CANCEL_DEFER" : "ON_CANCEL_STRICT";
   }
 
   async uncancelable(work: () => unknown): Promise<unknown> {
     return scopes.run({ ...this.#scope, isUncancelable: true }, this.running ? work : () => this.#cancellation.protect(work));
   }
 
-  /** Runs one call of the job. The lenient rules of cancellation can refuse it if it `begins` new work under that name. */
-  operate<Value>(
-    operation: Operation & { begins?: string | false },
-    work: (operation: Operation) => Promise<Value>,
-  ): Promise<Value> {
+  /** Runs one call of the job. */
+  operate<Value>(operation: Operation, work: (operation: Operation) => Promise<Value>): Promise<Value> {
     const { running } = this;
     // An abandoned function that retries in a loop must not block the event loop.
     if (running?.timeout?.error) return nextTurn().then(() => Promise.reject(running.timeout?.error));
     if (running) return work(operation);
-    const [{ begins }, { lenient }] = [operation, this.#cancellation];
-    if (begins && !this.#scope.isUncancelable && lenient?.mustRefuse(begins)) return lenient.refuse(begins, operation);
     return this.#scheduler.run(operation, work);
   }
 
@@ -141,7 +136,7 @@ export class Steps {
   step(name: string, work: (key: string) => unknown, options: StepOptions & { schema?: Schema } = {}): Promise<unknown> {
     const journal = this.#journal;
     let call: StepCall | undefined;
-    return this.operate({ names: [name], begins: !journal.values.has(name) && name }, async (operation) => {
+    return this.operate({ names: [name] }, async (operation) => {
       for (;;) {
         const tried = await journal.hold(name, async () => {
           call ??= this.#callOf(name, work, options);
@@ -226,7 +221,7 @@ export class Steps {
     this.reserve(name);
     if (this.#mustRun(name)) {
       const encoded = await encodeStep(journal, name, value ?? null);
-      const isCancelable = journal.context.isStrict && !this.running;
+      const isCancelable = journal.context.handlesCancel && !this.running;
       await journal.begin(name, isCancelable ? this.onCancel() : this.onCancel(true), !isCancelable);
       if (this.#mustRun(name)) await this.#save({ ...fields, name, value: encoded });
     }
@@ -311,8 +306,8 @@ export class Steps {
       if (error instanceof RetryAfter && (isUncounted || error.pause.length > 0)) throw journal.stop(error);
       return void (await this.#save({ ...failed, retry: retryAfter(error, policy) }));
     }
-    // After a strict cancellation, a replay would run a step again whose end was not reported.
-    if (!this.running && (!isUncounted || journal.context.isStrict))
+    // After a cancellation, a replay would run a step again whose end was not reported.
+    if (!this.running && (!isUncounted || handlesCancel))
       journal.errors.addUnsaved(error, { ...failed, fallbackMaxAttempts }, this.#needsOriginalError(name));
     journal.freeRoom(name);
     this.#allowRetry(name);

@@ -68,8 +68,7 @@ export class Waits {
     const journal = this.#journal;
     const events: Named[] = [[name, submission]];
     this.#addChildren(events);
-    const isNew = this.#cancellation.lenient?.isNewChild(name);
-    await this.#steps.operate({ names: [name], begins: isNew && name }, async (operation) => {
+    await this.#steps.operate({ names: [name] }, async (operation) => {
       operation.names = [];
       const [wait] = await this.#prepare(name, events, false);
       await journal.hold(name, async () => journal.has(name) || journal.open(wait as wire.Wait));
@@ -103,7 +102,7 @@ export class Waits {
     if (names.length === 0 || names.includes(name))
       journal.die(name, "`first` needs alternatives whose names differ from its own");
     this.#addChildren(events);
-    return this.#steps.operate({ names, isRace: true, begins: !journal.isFinal(name) && name }, async (operation) => {
+    return this.#steps.operate({ names, isRace: true }, async (operation) => {
       const index = await this.#race(operation, name, events);
       const [value] = await this.#valuesOf(operation, name, [events[index] as Named]);
       return { name: Object.keys(alternatives)[index], value };
@@ -138,15 +137,11 @@ export class Waits {
   }
 
   async #all(subject: string, events: Named[], isExclusive: boolean): Promise<unknown[]> {
-    const isNew = ([name, event]: Named) => !("cancelChild" in Object(event)) && this.#cancellation.lenient?.isNewWait(name);
     this.#addChildren(events);
-    return this.#steps.operate(
-      { names: events.map(([name]) => name), begins: events.some(isNew) && subject },
-      async (operation) => {
-        await this.#scheduler.waitFor(await this.#prepare(subject, events, isExclusive), true);
-        return this.#valuesOf(operation, subject, events);
-      },
-    );
+    return this.#steps.operate({ names: events.map(([name]) => name) }, async (operation) => {
+      await this.#scheduler.waitFor(await this.#prepare(subject, events, isExclusive), true);
+      return this.#valuesOf(operation, subject, events);
+    });
   }
 
   #prepare(subject: string, events: Named[], isExclusive: boolean): Promise<wire.Wait[]> {
@@ -230,9 +225,9 @@ export class Waits {
 
   /** The server saves a canceled child's own outcome if that child began after the task's cancellation. */
   #passesCancel({ childOutcome, number }: wire.Step): boolean {
-    const { context, values } = this.#journal;
+    const { values } = this.#journal;
     const isLate = childOutcome === "canceled" && Number(number ?? 0) > Number(values.get(BRANCHES)?.number ?? Infinity);
-    return isLate && context.isStrict && this.#steps.onCancel() !== "ON_CANCEL_DEFER";
+    return isLate && this.#steps.onCancel() === "ON_CANCEL_STRICT";
   }
 
   async #valueOf(name: string, event: Event): Promise<unknown> {
