@@ -132,11 +132,7 @@ impl TestRun {
             }));
             let result = job.journal.drive(catch_panic(handling)).await;
             job.journal.finish().await;
-            let result = match result {
-                Ok(result) => result,
-                Err(_) if job.journal.has_stopped_compensation() => Err(Error::Canceled.into()),
-                Err(panic) => resume_unwind(panic),
-            };
+            let result = result.unwrap_or_else(|panic| resume_unwind(panic));
             let message = match &result {
                 Err(error) => Some(describe(error)),
                 Ok(Outcome::Failed(failure)) => Some(failure.to_string()),

@@ -146,10 +146,8 @@ pub async fn handle(
         let why = error.to_string();
         Ok(Outcome::InvalidArguments { why })
     };
-    match function.as_deref() {
-        Some("cancelable") => job.handle_cancel(),
-        Some("strict") => job.handle_cancel_strictly(),
-        _ => {}
+    if function.as_deref() == Some("strict") {
+        job.handle_cancel_strictly();
     }
     match function.as_deref() {
         Some("values") => match job.json::<Values>() {

@@ -9,8 +9,9 @@ use crate::proto::{CaughtError, GetStepsResponse, Step, Wait};
 
 /// Marks the point at which the cancellation had reached all concurrent operations.
 pub const BRANCHES: &str = "cancellation/branches";
-/// Marks a handler that compensates outside `uncancelable`.
-pub const UNPROTECTED: &str = "cancellation/unprotected";
+/// A marker that workers up to 0.7.0 saved. No handler asks for it, so it must not count as a value that a replay has
+/// yet to reach.
+const UNPROTECTED: &str = "cancellation/unprotected";
 
 /// What becomes of a task whose handler returns the error of a durable operation.
 #[derive(Debug, Clone)]

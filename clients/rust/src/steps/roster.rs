@@ -55,7 +55,6 @@ pub struct Entry {
     /// The names whose values determine its position. Without any, it precedes all others.
     pub names: Vec<String>,
     pub is_race: bool,
-    pub is_uncancelable: bool,
     pub is_unordered: bool,
     /// Its key in the roster's queue.
     pub queued_at: Option<Position>,

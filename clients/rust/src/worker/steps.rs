@@ -44,19 +44,12 @@ impl Job {
     /// [`Self::uncancelable`] starts operations. Every other new step, wait, child, publish or reply returns
     /// [`Error::Canceled`], in every branch and replay.
     pub fn handle_cancel_strictly(&self) {
-        self.journal.handle_cancel_strictly();
-    }
-
-    /// The earlier form of [`Self::handle_cancel_strictly`], which new handlers should use instead. With this one, a
-    /// caught error can postpone a cancellation, and steps outside [`Self::uncancelable`] may follow it.
-    pub fn handle_cancel(&self) {
         self.journal.handle_cancel();
     }
 
     /// Returns a job whose steps and waits run although the task is canceled. Use it for compensations and cleanup.
     #[must_use]
     pub fn uncancelable(&self) -> Self {
-        self.journal.enter_uncancelable();
         let mut job = self.clone();
         job.options.is_uncancelable = true;
         job
@@ -163,7 +156,6 @@ impl Job {
     /// As [`Self::step`].
     pub async fn start(&self, name: &str, child: Submit) -> Result<Awaited, Error> {
         let child = Awaited::child(name, child);
-        self.admit(name, self.journal.knows(name)).await?;
         self.journal.reserve(&format!("{name}/start"))?;
         let wait = self.to_wait(child.clone())?;
         let operation = self.operation(name, Vec::new());
@@ -201,7 +193,6 @@ impl Job {
             let why = "at least one alternative is required, and none may have the race's name";
             return Err(journal.fatal(name, why));
         }
-        self.admit(name, journal.has_value(name)).await?;
         journal.reserve(name)?;
         let operation = self.operation(name, names(&waits)).into_race();
         let wait = operation.run(pin!(operation.race(&waits))).await?;
@@ -281,7 +272,6 @@ impl Job {
         name: &str,
         request: impl FnOnce() -> SaveStepRequest,
     ) -> Result<Step, Error> {
-        self.journal.protect(self.options.is_uncancelable);
         let operation = self.operation(name, vec![name.to_owned()]);
         let body = pin!(async {
             let mut request = request();
@@ -313,9 +303,6 @@ impl Job {
 
     /// The operation's turn lasts until it is dropped.
     async fn wait_all<'a>(&'a self, name: &'a str, waits: &[Wait]) -> Result<Operation<'a>, Error> {
-        self.journal
-            .admit_waits(name, self.options.is_uncancelable, waits)
-            .await?;
         for wait in waits {
             if wait.name != name {
                 self.journal.reserve(&wait.name)?;
@@ -328,13 +315,7 @@ impl Job {
     }
 
     fn operation<'a>(&'a self, name: &'a str, names: Vec<String>) -> Operation<'a> {
-        Operation::new(&self.journal, name, names, self.options.is_uncancelable)
-    }
-
-    async fn admit(&self, name: &str, has_begun: bool) -> Result<(), Error> {
-        self.journal
-            .admit(name, self.options.is_uncancelable, has_begun)
-            .await
+        Operation::new(&self.journal, name, names)
     }
 
     fn to_wait(&self, awaited: Awaited) -> Result<Wait, Error> {

@@ -43,7 +43,7 @@ impl Calls {
 }
 
 async fn await_cancellation(job: &Job) -> Result<(), Error> {
-    job.handle_cancel();
+    job.handle_cancel_strictly();
     match tokio::join!(job.wait::<()>("a", None), job.wait::<()>("b", None)).0 {
         Err(Error::Canceled) => Ok(()),
         other => other,
@@ -85,57 +85,16 @@ async fn a_false_patch_keeps_the_order_of_branches() {
 }
 
 #[tokio::test]
-async fn an_unprotected_compensation_runs_although_its_rejection_panics() {
-    static CALLS: Calls = Calls(Mutex::new(Vec::new()));
-    static WAITED: tokio::sync::Notify = tokio::sync::Notify::const_new();
-    let handler = |job: Job| async move {
-        let canceled = await_cancellation(&job).await;
-        canceled.inspect_err(|_| WAITED.notify_one())?;
-        CALLS.step(&job, "undo").await.unwrap();
-        Ok::<_, Error>(Outcome::Done)
-    };
-    let cluster = Cluster::start(1).await;
-    let client = cluster.client();
-    let trip = async {
-        let trip = client.submit("trips", &7).max_attempts(1).keep_result();
-        let task = trip.send().await.unwrap();
-        WAITED.notified().await;
-        client.cancel(&task).await.unwrap();
-        client.result(task.uuid, PATIENCE).await.unwrap_err();
-    };
-    let worker = Worker::new(client.clone(), "trips");
-    worker.run_until(trip, handler).await.unwrap();
-    assert_eq!(CALLS.all(), ["undo"]);
-
-    test_run().at(DAY).cancel().run(handler).await.unwrap_err();
-    assert_eq!(CALLS.all(), ["undo", "undo"]);
-}
-
-#[tokio::test]
-async fn a_retried_unprotected_compensation_runs_after_ten_rejections() {
-    let calls = &Calls::default();
-    let handler = |job: Job| async move {
-        await_cancellation(&job).await?;
-        while let Err(Error::Canceled) = calls.step(&job, "undo").await {
-            calls.add("rejected");
-        }
-        Ok::<_, Error>(Outcome::Done)
-    };
-    test_run().at(DAY).cancel().run(handler).await.unwrap_err();
-    assert_eq!(calls.all()[9..], ["rejected", "undo"]);
-}
-
-#[tokio::test]
-async fn a_caught_error_postpones_a_cancellation_beyond_concurrent_uncancelable_steps() {
+async fn a_cancellation_lets_concurrent_uncancelable_steps_finish_and_stops_the_next_one() {
     static CALLS: Calls = Calls(Mutex::new(Vec::new()));
     async fn book(job: Job, client: Client) -> Result<Outcome, Error> {
-        job.handle_cancel();
+        job.handle_cancel_strictly();
         let second = Duration::from_secs(1);
         _ = job.wait::<()>("approval", Some(second)).await;
         let undo = job.uncancelable();
         let cancel = || async { client.cancel(job.task()).await.map(drop) };
         tokio::try_join!(undo.step("hotel", cancel), CALLS.step(&undo, "flight"))?;
-        CALLS.step(&job, "refund").await.map(|()| Outcome::Done)
+        CALLS.step(&job, "charge").await.map(|()| Outcome::Done)
     }
     let cluster = Cluster::start(1).await;
     let (client, operator) = (cluster.client(), cluster.client());
@@ -146,7 +105,7 @@ async fn a_caught_error_postpones_a_cancellation_beyond_concurrent_uncancelable_
     let handler = move |job| book(job, operator.clone());
     let worker = Worker::new(client.clone(), "trips");
     worker.run_until(trip, handler).await.unwrap();
-    assert_eq!(CALLS.all(), ["flight", "refund"]);
+    assert_eq!(CALLS.all(), ["flight"]);
 }
 
 #[tokio::test]

@@ -7,36 +7,23 @@ use futures::future::join_all;
 use tokio::sync::Mutex;
 
 use crate::branches::{Calls, DAY};
-use crate::warnings;
 
 fn canceled_run(queue: &str) -> TestRun {
     TestRun::of(Submit::json(queue, &7)).at(DAY).cancel()
 }
 
-async fn continue_after_a_caught_failure(job: &Job, calls: &Calls) -> Result<Outcome, Error> {
-    job.uncancelable().sleep("pause", 2 * DAY).await?;
-    _ = calls.step(&job.uncancelable(), "failing").await;
-    calls.step(job, "charge").await.map(|()| Outcome::Done)
-}
-
 #[tokio::test]
-async fn a_caught_failure_postpones_only_the_released_rule_which_warns() {
-    warnings::collect();
-    for is_strict in [true, false] {
-        let calls = &Calls::default();
-        let handler = |job: Job| async move {
-            match is_strict {
-                true => job.handle_cancel_strictly(),
-                false => job.handle_cancel(),
-            }
-            continue_after_a_caught_failure(&job, calls).await
-        };
-        let result = canceled_run("postponed").run(handler).await;
-        assert_eq!(matches!(result, Err(Error::Canceled)), is_strict);
-        assert_eq!(calls.all().contains(&"charge"), !is_strict);
-        let count = warnings::count(r#"task of "postponed" continues with its steps"#);
-        assert_eq!(count, usize::from(!is_strict));
-    }
+async fn a_caught_failure_does_not_postpone_a_cancellation() {
+    let calls = &Calls::default();
+    let handler = |job: Job| async move {
+        job.handle_cancel_strictly();
+        job.uncancelable().sleep("pause", 2 * DAY).await?;
+        _ = calls.step(&job.uncancelable(), "failing").await;
+        calls.step(&job, "charge").await.map(|()| Outcome::Done)
+    };
+    let result = canceled_run("trips").run(handler).await;
+    assert!(matches!(result, Err(Error::Canceled)));
+    assert_eq!(calls.all(), ["failing"]);
 }
 
 #[test]

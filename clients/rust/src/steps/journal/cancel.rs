@@ -13,7 +13,7 @@ use crate::steps::ledger::BRANCHES;
 /// How long a spawned branch may take from one compensation to its next, once the handler has ended.
 const COMPENSATION_GAP: Duration = Duration::from_millis(20);
 
-/// Lets [`Journal::finish`] follow a handler that has unwrapped the error of a stopped compensation.
+/// Lets [`Journal::finish`] follow a handler that has panicked, for example by unwrapping a cancellation.
 pub async fn catch_panic<F: Future>(mut handler: Pin<&mut F>) -> std::thread::Result<F::Output> {
     poll_fn(|context| {
         let polled = catch_unwind(AssertUnwindSafe(|| handler.as_mut().poll(context).map(Ok)));
@@ -22,18 +22,9 @@ pub async fn catch_panic<F: Future>(mut handler: Pin<&mut F>) -> std::thread::Re
     .await
 }
 
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Rule {
-    #[default]
-    Unhandled,
-    /// See lenient_cancel.rs.
-    Lenient,
-    Strict,
-}
-
 #[derive(Default)]
 pub struct CancelState {
-    rule: Rule,
+    pub is_handled: bool,
     is_requested: bool,
     /// Whether canceled operations return without the marker.
     pub is_unmarked: bool,
@@ -41,43 +32,25 @@ pub struct CancelState {
     pub has_handler_ended: bool,
 }
 
-impl CancelState {
-    pub fn is_strict(&self) -> bool {
-        self.rule == Rule::Strict
-    }
-}
-
 impl State {
+    /// Includes all waits: they soon receive the cancellation, and their branches may then compensate.
     pub fn is_compensating(&self) -> bool {
-        match self.cancel.is_strict() {
-            // A wait soon receives the cancellation, and its branch may then compensate.
-            true => self.roster.active().next().is_some(),
-            false => self.may_be_compensating(),
-        }
+        self.roster.active().next().is_some()
     }
 }
 
 impl Journal {
     pub fn handle_cancel(&self) {
-        self.state().cancel.rule = Rule::Lenient;
-    }
-
-    pub fn handle_cancel_strictly(&self) {
-        self.state().cancel.rule = Rule::Strict;
-    }
-
-    pub(super) fn is_strict(&self) -> bool {
-        self.state().cancel.is_strict()
+        self.state().cancel.is_handled = true;
     }
 
     pub fn on_cancel(&self, is_deferred: bool) -> OnCancel {
-        let state = self.state();
-        match state.cancel.rule {
-            Rule::Unhandled => OnCancel::Stop,
-            _ if is_deferred || current_step().is_some() => OnCancel::Defer,
-            Rule::Strict => OnCancel::Strict,
-            Rule::Lenient if !state.cancel.was_raised => OnCancel::Always,
-            Rule::Lenient => OnCancel::Raise,
+        if !self.state().cancel.is_handled {
+            OnCancel::Stop
+        } else if is_deferred || current_step().is_some() {
+            OnCancel::Defer
+        } else {
+            OnCancel::Strict
         }
     }
 
@@ -85,8 +58,7 @@ impl Journal {
     pub fn passes_cancel(&self, wait: &Wait, step: &Step) -> bool {
         let follows = |marker: Step| step.number > marker.number;
         step.child_outcome == "canceled"
-            && wait.on_cancel() != OnCancel::Defer
-            && self.is_strict()
+            && wait.on_cancel() == OnCancel::Strict
             && self.find(BRANCHES).is_some_and(follows)
     }
 
@@ -105,7 +77,7 @@ impl Journal {
         (cancel.is_requested || self.task.is_canceling) && !cancel.was_raised
     }
 
-    pub(super) fn has_canceled_branches(&self) -> bool {
+    fn has_canceled_branches(&self) -> bool {
         let state = self.state();
         state.cancel.was_raised && state.ledger.knows(BRANCHES)
     }
@@ -128,9 +100,6 @@ impl Journal {
         };
         while is_busy() {
             tokio::time::sleep(COMPENSATION_GAP).await;
-        }
-        if !self.is_strict() {
-            self.restart_if_unprotected().await;
         }
     }
 }

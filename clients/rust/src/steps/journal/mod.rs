@@ -20,7 +20,6 @@ use crate::proto::{CaughtError, ReadSignals, Step, StepOrder};
 use crate::{Error, Failure, Task};
 
 mod cancel;
-mod lenient_cancel;
 mod operation;
 mod own_turns;
 mod races;
@@ -92,7 +91,6 @@ struct State {
     latest_turn: i64,
     polled_at: Option<Instant>,
     cancel: cancel::CancelState,
-    guesses: lenient_cancel::Guesses,
     own_turns: own_turns::OwnTurns,
 }
 
@@ -273,7 +271,7 @@ impl Journal {
         }
         let mut state = self.state();
         // A cancellation makes a caught failure final, which moves it behind the values that followed it.
-        let may_have_moved = state.cancel.is_strict() && self.task.is_canceling;
+        let may_have_moved = state.cancel.is_handled && self.task.is_canceling;
         state.ledger.reach(name, may_have_moved);
         if state.ledger.order.has_branches && state.ledger.order.skipped.contains(name) {
             drop(state);

@@ -29,16 +29,10 @@ pub struct Operation<'a> {
 }
 
 impl<'a> Operation<'a> {
-    pub fn new(
-        journal: &'a Arc<Journal>,
-        name: &'a str,
-        names: Vec<String>,
-        is_uncancelable: bool,
-    ) -> Self {
+    pub fn new(journal: &'a Arc<Journal>, name: &'a str, names: Vec<String>) -> Self {
         let entry = Entry {
             name: name.to_owned(),
             names,
-            is_uncancelable,
             ..Entry::default()
         };
         let (pings, state) = (entry.pings.clone(), &mut *journal.state());

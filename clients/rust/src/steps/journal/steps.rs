@@ -72,8 +72,6 @@ impl Journal {
         E: Into<AnyError>,
         F: Future<Output = Result<T, E>>,
     {
-        self.admit(name, options.is_uncancelable, self.knows(name))
-            .await?;
         self.reserve(name)?;
         if options.timeout == Some(Duration::ZERO) {
             return Err(self.fatal(name, "the timeout must be positive"));
@@ -90,7 +88,7 @@ impl Journal {
                 "a step did not run, because its task is already suspended"
             );
         }
-        let operation = Operation::new(self, name, vec![name.to_owned()], options.is_uncancelable);
+        let operation = Operation::new(self, name, vec![name.to_owned()]);
         let body = pin!(async {
             let mut work = Some(work);
             loop {
@@ -136,13 +134,9 @@ impl Journal {
             name,
             "the handler did not recognize the saved copy of a step's error, so replays run that step again"
         );
-        self.restart_with(&unrecognized_marker(&name)).await;
-    }
-
-    pub(super) async fn restart_with(&self, marker: &str) -> Error {
         // A permanent error halts the journal, and after any other, the next run tries again.
-        _ = self.mark(marker).await;
-        self.stop(Halt::Released)
+        _ = self.mark(&unrecognized_marker(&name)).await;
+        self.stop(Halt::Released);
     }
 
     pub(super) async fn mark(&self, name: &str) -> Result<(), Error> {
@@ -166,11 +160,6 @@ impl Journal {
             // If the step has lost a `select!`, the replay drops it here.
             operation.pause_for_others(Phase::Starting).await;
             self.check_open()?;
-        }
-        if !options.is_uncancelable {
-            // The other branches may have been canceled while this one was parked.
-            let admitted = self.admit(name, false, self.knows(name)).await;
-            admitted.inspect_err(|_| _ = self.state().used_names.remove(name))?;
         }
         // The backoff has ended without a suspension, but only another run can call the function again.
         let work = work.ok_or_else(|| self.stop(Halt::Released))?;
@@ -297,10 +286,7 @@ impl Journal {
     ) -> Result<StepRetry, Error> {
         // The server delivers the cancellation at the wait for the backoff.
         if matches!(error.downcast_ref(), Some(Error::Canceled))
-            && matches!(
-                self.on_cancel(options.is_uncancelable),
-                OnCancel::Raise | OnCancel::Always | OnCancel::Strict
-            )
+            && self.on_cancel(options.is_uncancelable) == OnCancel::Strict
             && self.cancel_requested()
         {
             return Ok(StepRetry {
@@ -383,11 +369,7 @@ impl Journal {
         self.check_open()?;
         let is_marker = request.is_marker;
         if !is_marker && !self.has_value(name) {
-            let on_cancel = match self.is_strict() {
-                true => self.on_cancel(is_uncancelable),
-                false => OnCancel::Stop,
-            };
-            self.begin(name, on_cancel).await?;
+            self.begin(name, self.on_cancel(is_uncancelable)).await?;
         }
         let step = match self
             .find(name)

@@ -205,7 +205,7 @@ impl State {
                 && entry
                     .waits
                     .iter()
-                    .any(|wait| matches!(wait.on_cancel(), OnCancel::Always | OnCancel::Strict))
+                    .any(|wait| wait.on_cancel() == OnCancel::Strict)
         };
         if self.roster.active().any(is_unaware) {
             return self.suspend();
@@ -214,9 +214,8 @@ impl State {
         if self.ledger.order.has_branches && self.roster.quiet_time() < linger {
             return None;
         }
-        let needs_marker = self.roster.entries.len() > 1 || self.cancel.is_strict();
         // With a later value, an earlier run has continued from here without the marker.
-        if needs_marker && !self.ledger.order.expects_before(HELD) {
+        if !self.ledger.order.expects_before(HELD) {
             return Some((id, Call::MarkBranches));
         }
         self.cancel.is_unmarked = true;

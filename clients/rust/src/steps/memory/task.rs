@@ -4,12 +4,10 @@ use std::time::{Duration, SystemTime};
 
 use crate::convert::from_ns;
 use crate::failure::MAX_RETRY_S;
-use crate::logging::warnings::warn_once;
 use crate::proto::{
     BeginStepRequest, CaughtError, OnCancel, SaveStepRequest, Step, StepOrder, StepRetry,
     SubmitTaskRequest, SuspendTaskRequest, Wait,
 };
-use crate::shared_keys::function;
 use crate::steps::store::{MAX_VALUES, Source};
 use crate::{Error, RetryBackoff, Task, Uuid, proto};
 
@@ -48,7 +46,6 @@ pub struct MemoryTask {
     pub handles_cancel: bool,
     pub is_canceling: bool,
     pub was_told: bool,
-    pub is_compensating: bool,
     /// For the values that end its waits.
     pub order: Option<StepOrder>,
     pub opened_losers: usize,
@@ -186,13 +183,7 @@ impl MemoryTask {
 
     /// A task has one attempt, so each caught failure is final.
     pub fn catch(&mut self, caught: &[CaughtError]) {
-        for CaughtError {
-            name,
-            failure,
-            is_protected,
-            ..
-        } in caught.iter().cloned()
-        {
+        for CaughtError { name, failure, .. } in caught.iter().cloned() {
             if failure.is_some() {
                 self.write(Step {
                     failure,
@@ -201,28 +192,11 @@ impl MemoryTask {
             }
             let saved = self.steps.iter_mut().filter(|step| step.name == name);
             saved.for_each(|step| step.is_handled = true);
-            self.is_compensating |= !is_protected;
         }
     }
 
     pub fn delivers_cancel(&self, on_cancel: OnCancel) -> bool {
-        self.is_canceling
-            && match on_cancel {
-                OnCancel::Stop | OnCancel::Defer => false,
-                OnCancel::Strict => true,
-                OnCancel::Always => !self.is_compensating,
-                OnCancel::Raise => !self.is_compensating && !self.was_told,
-            }
-    }
-
-    fn warn_if_postponed(&self, on_cancel: OnCancel) {
-        let is_due = matches!(on_cancel, OnCancel::Always | OnCancel::Raise) && !self.was_told;
-        if is_due && self.is_canceling && self.is_compensating {
-            warn_once(&format!(
-                "a canceled task of {:?} continues with its steps, because its handler has caught an error; use Job::handle_cancel_strictly, and compensate with Job::uncancelable",
-                function(&self.task.metadata).unwrap_or(&self.task.queue)
-            ));
-        }
+        self.is_canceling && on_cancel == OnCancel::Strict
     }
 
     pub fn deliver_cancel(&mut self, name: &str) -> Step {
@@ -233,7 +207,6 @@ impl MemoryTask {
     pub fn begin(&mut self, request: &BeginStepRequest) -> Step {
         self.catch(&request.caught);
         self.handles_cancel = request.on_cancel() != OnCancel::Stop;
-        self.warn_if_postponed(request.on_cancel());
         match self.find(&request.name) {
             Some(known) if known.source != Source::PENDING => known.clone(),
             _ if self.delivers_cancel(request.on_cancel()) => self.deliver_cancel(&request.name),

@@ -124,12 +124,6 @@ impl World {
         let (task, waits) = (&mut self.tasks[id], &request.waits);
         task.catch(&request.caught);
         task.handles_cancel = waits.iter().any(|wait| wait.on_cancel() != OnCancel::Stop);
-        if waits
-            .iter()
-            .any(|wait| Source::of(wait) != Source::CHILD && task.find(&wait.name).is_none())
-        {
-            task.is_compensating = false;
-        }
         if !self.resolve(id, request) && !request.keeps_lease {
             self.tasks[id].check_limits()?;
             self.tasks[id].awaited = Some(request.clone());
