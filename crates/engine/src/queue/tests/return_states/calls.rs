@@ -149,7 +149,7 @@ impl User {
                 assert!(!has_changed, "{call:?} was applied twice");
             } else {
                 assert_eq!(&*after.current_state, state, "{call:?} succeeded");
-                self.moved_to = Some(state).filter(|_| !after.is_in_flight());
+                self.moved_to = (!after.is_in_flight()).then_some(state);
             }
         }
         let was_held = before.is_some_and(|task| task.is_in_flight());
