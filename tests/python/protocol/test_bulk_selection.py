@@ -62,7 +62,7 @@ def test_limit_of_zero_is_rejected(server, api):
 
 def test_empty_condition_in_json_is_rejected_beside_others(api):
     lists_and_names = [("uuids", []), ("uuids", None), ("statuses", []), ("queue", ""), ("unique_key", ""), ("metadata", {})]
-    for name, empty in [*lists_and_names, ("submittedBefore", 0), ("updated_before", "0")]:
+    for name, empty in [*lists_and_names, ("submittedBefore", 0), ("updated_before", "0"), ("attempt", 0)]:
         error = api.error("CancelTasks", target={"filter": {"currentState": "submitted", name: empty}})
         assert error["code"] == "invalid_argument" and f"target.filter.{name}: is empty" in error["message"]
 

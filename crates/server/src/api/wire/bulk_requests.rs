@@ -23,8 +23,9 @@ const EMPTY_MEANS_ANY: [&str; 11] = [
     "unique_key",
     "metadata",
 ];
-/// The upper bounds, which a timestamp of 0 removes.
-const ZERO_MEANS_ANY: [&str; 4] = [
+/// The conditions that a value of 0 removes.
+const ZERO_MEANS_ANY: [&str; 5] = [
+    "attempt",
     "submittedBefore",
     "submitted_before",
     "updatedBefore",
