@@ -6,7 +6,6 @@ use corndogs::tls::secret;
 
 use crate::common::cluster::Cluster;
 
-/// A running cluster goes on with a comment in its file, and is mended node by node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn a_comment_stops_no_running_cluster() {
@@ -34,7 +33,5 @@ async fn a_comment_stops_no_running_cluster() {
         }
         cluster.api(1).assert_serves().await;
     }
-    let warnings = cluster.node(1).stderr();
-    assert!(warnings.contains("starts with a comment"), "{warnings}");
     cluster.assert_same_state().await;
 }

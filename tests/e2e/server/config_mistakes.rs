@@ -245,11 +245,10 @@ async fn anybody_may_be_the_only_one_who_may() {
 }
 
 #[test]
-fn a_new_cluster_has_no_comment_for_a_secret() {
+fn new_cluster_rejects_a_secret_file_with_an_assignment() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("secret");
-    let comment = "# the secret of our cluster, made by the platform team";
-    fs::write(&file, format!("{comment}\n{}\n", secret::generate())).unwrap();
+    fs::write(&file, format!("SECRET={}\n", secret::generate())).unwrap();
     let setup = ServerSetup::new(&home.path().join("data"))
         .arg("--node-id", "1")
         .arg("--peer-listen", "127.0.0.1:0")
@@ -258,11 +257,7 @@ fn a_new_cluster_has_no_comment_for_a_secret() {
     assert_refused(
         &setup,
         1,
-        &[
-            "--cluster-secret",
-            "starts with a comment",
-            "remove this line",
-        ],
+        &["--cluster-secret", "NAME=SECRET", "generate a secret"],
     );
     assert!(!home.path().join("data").exists());
 }

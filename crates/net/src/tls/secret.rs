@@ -43,15 +43,6 @@ pub fn generate() -> String {
     format!("{}{}", first.simple(), second.simple())
 }
 
-/// Returns the first line of a file that starts with a comment. Earlier versions treat that line as a secret and
-/// authenticate with it, so it is still accepted from nodes that run them.
-pub(super) fn leading_comment(text: &[u8]) -> Option<&[u8]> {
-    let mut lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
-    let first = lines.find(|line| !line.is_empty())?;
-    let bare = first.strip_prefix(BYTE_ORDER_MARK).unwrap_or(first);
-    (bare.starts_with(b"#") && first.len() >= MIN_SECRET_LEN).then_some(first)
-}
-
 /// The keys derived from the secrets in a file, one secret per line. The first key is presented, and all are accepted.
 struct SecretKeys {
     shown: Arc<CertifiedKey>,
@@ -60,28 +51,18 @@ struct SecretKeys {
 
 impl SecretKeys {
     fn read(file: &NamedFile, text: &[u8]) -> Result<Self, FileError> {
-        let comment = leading_comment(text);
-        let mut secrets: Vec<&[u8]> = content_lines(text).collect();
-        if secrets.is_empty() {
-            // In this case, the first line is the secret: a secret may start like a comment.
-            secrets.extend(comment);
-        }
+        let secrets: Vec<&[u8]> = content_lines(text).collect();
         if secrets.is_empty() || secrets.iter().any(|secret| secret.len() < MIN_SECRET_LEN) {
             let rule = format!(
                 "each line must be a secret of at least {MIN_SECRET_LEN} characters; generate one with `corndogs cluster secret FILE`"
             );
             return Err(FileError::invalid(file, rule));
         }
-        // Earlier versions treat a byte order mark as part of the secret. All nodes accept both forms, so their files
-        // may differ in that respect.
-        let marked = |secret: &&[u8]| [BYTE_ORDER_MARK, secret].concat();
-        let mut shown: Vec<Vec<u8>> = secrets.iter().map(|secret| secret.to_vec()).collect();
-        let marked: Vec<Vec<u8>> = secrets.iter().map(marked).collect();
-        let is_marked = text.starts_with(BYTE_ORDER_MARK) && comment.is_none();
-        let at = if is_marked { 0 } else { shown.len() };
-        shown.splice(at..at, marked);
-        shown.extend(comment.map(<[u8]>::to_vec));
-        let keys: Result<Vec<_>, _> = shown.iter().map(|secret| derive_key(secret)).collect();
+        // A node of 0.7.0 presents a key that includes its file's byte order mark.
+        let marks = [&[], BYTE_ORDER_MARK].into_iter();
+        let forms =
+            marks.flat_map(|mark| secrets.iter().map(move |secret| [mark, secret].concat()));
+        let keys: Result<Vec<_>, _> = forms.map(|secret| derive_key(&secret)).collect();
         let unusable = |error: Error| FileError::invalid(file, error.to_string());
         let keys = keys.map_err(unusable)?;
         let public = keys.iter().flat_map(|key| key.cert.first()).cloned();
@@ -267,34 +248,30 @@ impl ClientCertVerifier for SharedSecretVerifier {
 mod tests {
     use super::*;
 
-    /// The keys that earlier versions derive from a file. They present the first, and accept all.
-    fn legacy_keys(text: &[u8]) -> Vec<CertificateDer<'static>> {
-        let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
-        let lines = lines.filter(|line| !line.is_empty());
-        lines
-            .map(|line| derive_key(line).unwrap().cert[0].clone())
-            .collect()
-    }
-
-    #[test]
-    fn nodes_of_earlier_versions_with_the_same_file_are_known() {
+    fn read(text: &str) -> Result<SecretKeys, FileError> {
         let file = NamedFile {
             origin: "--cluster-secret".to_owned(),
             path: "secret".into(),
         };
-        let (one, two) = (generate(), generate());
-        let comment = "# a comment that is long enough to be a secret";
-        for text in [
-            format!("{one}\n{two}\n"),
-            format!("\u{feff}{one}\r\n{two}\r\n"),
-            format!("{comment}\n{one}\n"),
-            format!("\u{feff}{comment}\n{one}\n"),
-            format!("#{one}\n"),
-        ] {
-            let keys = SecretKeys::read(&file, text.as_bytes()).unwrap();
-            let earlier = legacy_keys(text.as_bytes());
-            assert!(keys.accepted.keys.contains(&earlier[0]), "{text}");
-            assert!(earlier.contains(&keys.shown.cert[0]), "{text}");
-        }
+        SecretKeys::read(&file, text.as_bytes())
+    }
+
+    fn accepts(text: &str, secret: &str) -> bool {
+        let shown = derive_key(secret.as_bytes()).unwrap();
+        read(text).unwrap().accepted.keys.contains(&shown.cert[0])
+    }
+
+    #[test]
+    fn leading_comment_grants_no_access() {
+        let (comment, secret) = ("# a comment that is long enough to be a secret", generate());
+        let text = format!("{comment}\n{secret}\n");
+        assert!(accepts(&text, &secret) && !accepts(&text, comment));
+        assert!(read(comment).is_err());
+    }
+
+    #[test]
+    fn node_of_the_last_release_with_a_byte_order_mark_is_accepted() {
+        let secret = generate();
+        assert!(accepts(&secret, &format!("\u{feff}{secret}")));
     }
 }

@@ -1,41 +1,14 @@
 //! Warnings about cluster secret files whose contents are publicly known, or are probably not what the operator
 //! intended.
 
-use super::secret::leading_comment;
 use crate::reload::{FileError, NamedFile, content_lines};
 
-/// A problem with a secret file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SecretWarning {
-    /// The description of the problem.
-    pub why: &'static str,
-    /// The remedy if no node has been started with the file yet.
-    pub for_new: &'static str,
-    /// The remedy if nodes already authenticate with the file.
-    pub for_used: &'static str,
-}
-
-const LEADING_COMMENT: SecretWarning = SecretWarning {
-    why: "the file starts with a comment, which nodes of earlier versions use as the secret",
-    for_new: "remove this line",
-    for_used: "once all nodes run this version, remove the comment from the file on every node, because anyone who knows it could join the cluster",
-};
-
-/// Checks a secret file for common mistakes.
+/// Describes the first common mistake in a secret file.
 ///
 /// # Errors
 /// If the file can't be read.
-pub fn inspect(file: &NamedFile) -> Result<Option<SecretWarning>, FileError> {
-    let text = file.read()?;
-    if leading_comment(&text).is_some() {
-        return Ok(Some(LEADING_COMMENT));
-    }
-    let why = content_lines(&text).find_map(find_problem);
-    Ok(why.map(|why| SecretWarning {
-        why,
-        for_new: "generate a secret with `corndogs cluster secret FILE`",
-        for_used: "replace the secret on all nodes, as described in docs/operations/tls.md",
-    }))
+pub fn inspect(file: &NamedFile) -> Result<Option<&'static str>, FileError> {
+    Ok(content_lines(&file.read()?).find_map(find_problem))
 }
 
 fn find_problem(line: &[u8]) -> Option<&'static str> {
@@ -83,16 +56,10 @@ mod tests {
             let path = dir.path().join("secret");
             std::fs::write(&path, text).unwrap();
             let origin = "--cluster-secret".to_owned();
-            inspect(&NamedFile { origin, path })
-                .unwrap()
-                .map(|slip| slip.why)
+            inspect(&NamedFile { origin, path }).unwrap()
         };
         let wide: Vec<u8> = secret.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for (text, word) in [
-            (
-                format!("# our secret, which nobody must know\n{secret}").into_bytes(),
-                "comment",
-            ),
             (
                 format!("-----BEGIN OPENSSH PRIVATE KEY-----\n{secret}\n").into_bytes(),
                 "first line",
@@ -109,7 +76,7 @@ mod tests {
             assert!(why.contains(word), "{word}: {why:?}");
         }
         for text in [
-            format!("{secret}\r\n# the next\r\n"),
+            format!("# our secret, which nobody must know\n{secret}\r\n# the next\r\n"),
             "ABCDEFGHIJKLMNOPQRSTUVWXYZABCDEFGHIJ==".to_owned(),
             "correct horse battery staple, and then some".to_owned(),
         ] {

@@ -8,7 +8,7 @@ use crate::config::Config;
 use crate::diagnostics::incident_log::Webhook;
 use crate::reload::FileError;
 use crate::tls::PeerFiles;
-use crate::tls::secret_warnings::{self, SecretWarning};
+use crate::tls::secret_warnings;
 
 /// Checks the configuration before anything is written.
 ///
@@ -72,17 +72,16 @@ pub(super) fn check_settings(config: &Config, is_new: bool) -> Result<(), Server
     let Some(PeerFiles::Secret(file)) = &config.peer_tls else {
         return Ok(());
     };
-    let Some(SecretWarning {
-        why,
-        for_new,
-        for_used,
-    }) = secret_warnings::inspect(file)?
-    else {
+    let Some(why) = secret_warnings::inspect(file)? else {
         return Ok(());
     };
     if is_new {
-        return Err(FileError::invalid(file, format!("{why}; {for_new}")).into());
+        let problem = format!("{why}; generate a secret with `corndogs cluster secret FILE`");
+        return Err(FileError::invalid(file, problem).into());
     }
-    tracing::warn!("{}: {why}; {for_used}", file.path.display());
+    tracing::warn!(
+        "{}: {why}; replace the secret on all nodes, as described in docs/operations/tls.md",
+        file.path.display()
+    );
     Ok(())
 }
