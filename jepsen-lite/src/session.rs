@@ -1,28 +1,19 @@
 //! One client, which rotates through the nodes and records requests and responses.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::RunError;
-use crate::api::{CALL_TIMEOUT, NodeAddrs, NodeClient, WorkerStream};
-use crate::history::{OperationKind, Outcome, Request, Response};
-use crate::proto::v1alpha1::{WorkHello, WorkLease};
+use crate::api::{NodeAddrs, NodeClient, WorkerStream};
+use crate::history::{OperationKind, Outcome, Request};
+use crate::proto::v1alpha1::WorkHello;
 use crate::random::Random;
 use crate::recorder::Recorder;
-
-/// How long a client waits for a new cluster to raise its version.
-const VERSION_TIMEOUT: Duration = Duration::from_secs(1);
-/// Enough to outlast an election.
-const CAPABILITY_TRIES: usize = 20;
-/// A new cluster may not have raised its version by the first response.
-const CAPABILITY_RESPONSES: usize = 3;
 
 /// A client's connections, its random numbers, and the record.
 pub struct Session {
     pub name: Arc<str>,
     pub random: Random,
-    /// False while the cluster has an older node.
-    pub has_version_6: bool,
     nodes: Vec<NodeClient>,
     at: usize,
     record: Arc<Recorder>,
@@ -49,52 +40,8 @@ impl Session {
             nodes,
             at,
             record,
-            has_version_6: false,
             made: 0,
         })
-    }
-
-    /// Finds out which calls the cluster supports.
-    pub async fn read_version(&mut self) {
-        let began = Instant::now();
-        while !self.has_version_6 && began.elapsed() < VERSION_TIMEOUT {
-            let status = self.call(Request::Status).await;
-            self.has_version_6 =
-                matches!(status, Outcome::Ok(Response::Status(view)) if view.has_version_6);
-            self.sleep_up_to(100).await;
-        }
-    }
-
-    /// Whether a node announces all these capabilities.
-    pub async fn has_capabilities(&mut self, needed: &[&str]) -> bool {
-        let mut responses = 0;
-        for _ in 0..CAPABILITY_TRIES {
-            // A held task makes the server respond immediately.
-            let uuid = self.random.uuid().to_string();
-            let hello = WorkHello {
-                held: vec![WorkLease {
-                    uuid,
-                    attempt: 1,
-                    ..WorkLease::default()
-                }],
-                ..WorkHello::default()
-            };
-            if let Ok(mut stream) = self.open_stream(hello, 0, None).await
-                && let Ok(first) = stream.receive(CALL_TIMEOUT).await
-            {
-                let announced = first.unwrap_or_default().capabilities;
-                let has_all = needed
-                    .iter()
-                    .all(|name| announced.iter().any(|one| one == name));
-                responses += 1;
-                if has_all || responses == CAPABILITY_RESPONSES {
-                    return has_all;
-                }
-            }
-            self.next_node();
-            self.sleep_up_to(400).await;
-        }
-        false
     }
 
     /// Its number among its workload's clients, from 1.
@@ -111,7 +58,7 @@ impl Session {
 
     /// Chooses one of the ways to return a task to its queue.
     pub fn fail_or_release(&mut self) -> OperationKind {
-        match self.has_version_6 && self.chance(50) {
+        match self.chance(50) {
             true => OperationKind::Release,
             false => OperationKind::Fail,
         }

@@ -228,7 +228,6 @@ pub fn to_cluster_view(status: StatusResponse) -> ClusterView {
         leader: status.leader,
         term: status.term,
         cluster_id: status.cluster_id,
-        has_version_6: status.cluster_version >= 6,
         nodes: nodes
             .map(|node| NodeView {
                 id: node.id,

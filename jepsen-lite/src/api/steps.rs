@@ -1,7 +1,7 @@
 //! The calls of the workload `steps`.
 
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 use super::convert::with_idempotency_key as keyed;
 use crate::history::{ObservedStep, StepCall, StepRequest, StepResponse, StepTask, Suspension};
@@ -17,22 +17,6 @@ const NAME_KEY: &str = "name";
 const TOPIC: &str = "chat";
 
 pub async fn call(
-    service: Service,
-    request: &StepRequest,
-    key: Option<&str>,
-) -> Result<StepResponse, Status> {
-    send(service, request, key).await.map_err(|status| {
-        // A new cluster rejects steps until it has raised its version. Unlike fencing, that is not final for the key.
-        match status.code() == Code::FailedPrecondition
-            && status.message().contains("cluster version")
-        {
-            true => Status::unavailable(status.message()),
-            false => status,
-        }
-    })
-}
-
-async fn send(
     mut service: Service,
     request: &StepRequest,
     key: Option<&str>,

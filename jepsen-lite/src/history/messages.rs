@@ -334,9 +334,6 @@ pub struct ClusterView {
     pub term: u64,
     /// The cluster's id.
     pub cluster_id: String,
-    /// Whether the cluster version is at least 6, which has releases, messages and held ordering keys.
-    #[serde(default)]
-    pub has_version_6: bool,
     /// The nodes that answered.
     pub nodes: Vec<NodeView>,
 }

@@ -69,9 +69,6 @@ pub struct Environment {
 impl Environment {
     /// Why `all` does not include a nemesis that could run.
     fn exclusion_reason(self, nemesis: Nemesis) -> Option<String> {
-        if nemesis == Nemesis::Segments && self.has_old_binary {
-            return Some("versions before 0.4.0 cannot repair segments".to_owned());
-        }
         let is_suitable = self.time_s >= FILL_DRAIN_MIN_TIME_S && !self.has_old_binary;
         (nemesis == Nemesis::FillDrain && !is_suitable).then(|| {
             format!("unless it is named, it requires --time {FILL_DRAIN_MIN_TIME_S} or more, and no --old-binary")

@@ -13,7 +13,6 @@ use crate::history::{
 use crate::retry::call_until_ok;
 use crate::session::Session;
 
-pub const CAPABILITIES: [&str; 2] = ["handler_reports", "finish_attempt"];
 const LEASE_S: i64 = 1;
 /// The server prefetches only from a backlog of at least 50 tasks.
 const BURST: usize = 80;

@@ -147,8 +147,7 @@ impl Workload {
     }
 
     /// Works until the round's clients must stop.
-    pub async fn work(self, mut session: Session, desk: WorkloadContext) {
-        session.read_version().await;
+    pub async fn work(self, session: Session, desk: WorkloadContext) {
         match self {
             Self::Queue => queue::work(session, desk).await,
             Self::Leases => leases::work(session, desk).await,

@@ -60,7 +60,7 @@ pub async fn work(mut session: Session, context: WorkloadContext) {
                     signal(&mut session, queue, &uuid, name).await;
                 }
             }
-            35..42 if session.has_version_6 => send_messages(&mut session, queue).await,
+            35..42 => send_messages(&mut session, queue).await,
             _ => _ = claim(&mut session, queue, true).await,
         }
         session.sleep_up_to(THINK_TIME_MS).await;

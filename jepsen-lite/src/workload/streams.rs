@@ -9,11 +9,9 @@ use crate::session::Session;
 
 const LEASE_S: i64 = 2;
 
-/// Works until the round's clients must stop. Every second client reports its handlers, if the cluster supports that.
+/// Works until the round's clients must stop. Every second client reports its handlers.
 pub async fn work(mut session: Session, desk: WorkloadContext) {
-    if session.client_number().is_multiple_of(2)
-        && session.has_capabilities(&handlers::CAPABILITIES).await
-    {
+    if session.client_number().is_multiple_of(2) {
         return handlers::work(session, desk).await;
     }
     let mut claim = desk.claim_request(&mut session);

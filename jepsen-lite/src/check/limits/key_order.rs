@@ -1,5 +1,4 @@
-//! In an ordered queue, one task per key is processed at a time, and the others wait until it has finished. Before cluster
-//! version 6, a task with a higher priority may run between two of its attempts.
+//! In an ordered queue, one task per key is processed at a time, and the others wait until it has finished.
 
 use std::collections::BTreeMap;
 
@@ -8,23 +7,17 @@ use crate::history::{OperationKind, Request, Response};
 use super::super::finding::Findings;
 use super::super::history_index::{AccessKind, HistoryIndex, TaskHistory};
 use super::super::op::Op;
-use super::reservations::earliest_end_us;
 
 /// The time from a task's first claim to the first call that may have ended it.
 struct ExclusiveSpan<'a> {
     uuid: &'a str,
     first: Op<'a>,
-    priority: i64,
-    /// Its claims, each with the earliest time at which the attempt can have ended.
-    claims: Vec<(Op<'a>, u64)>,
+    claims: Vec<Op<'a>>,
     to: usize,
 }
 
 /// Tasks that were given during the turn of another one with the same key.
 pub fn check(view: &HistoryIndex, findings: &mut Findings) {
-    let mut ops = view.ops.iter();
-    let upgraded =
-        ops.find(|op| matches!(op.response(), Some(Response::Status(view)) if view.has_version_6));
     for (queue, order_by) in ordered_queues(view) {
         let mut keys: BTreeMap<Vec<&str>, Vec<ExclusiveSpan>> = BTreeMap::new();
         for (uuid, task) in &view.tasks {
@@ -41,7 +34,7 @@ pub fn check(view: &HistoryIndex, findings: &mut Findings) {
         }
         for (key, mut turns) in keys {
             turns.sort_by_key(|turn| turn.first.returned);
-            check_key(&key, &turns, upgraded, findings);
+            check_key(&key, &turns, findings);
         }
     }
 }
@@ -60,10 +53,8 @@ fn ordered_queues<'a>(view: &HistoryIndex<'a>) -> BTreeMap<&'a str, &'a [String]
 }
 
 fn exclusive_span<'a>(uuid: &'a str, task: &TaskHistory<'a>) -> Option<ExclusiveSpan<'a>> {
-    let claims = task.claims();
-    let claims = claims.map(|(claim, seen)| (claim, earliest_end_us(task, &claim, seen)));
-    let mut claims: Vec<(Op, u64)> = claims.collect();
-    claims.sort_by_key(|(claim, _)| claim.returned);
+    let mut claims: Vec<Op> = task.claims().map(|(claim, _)| claim).collect();
+    claims.sort_by_key(|claim| claim.returned);
     let ends = task
         .touches
         .iter()
@@ -81,37 +72,22 @@ fn exclusive_span<'a>(uuid: &'a str, task: &TaskHistory<'a>) -> Option<Exclusive
         .map(|touch| touch.op.invoked);
     Some(ExclusiveSpan {
         uuid,
-        priority: task.origin?.submitted.priority,
-        first: claims.first()?.0,
+        first: *claims.first()?,
         claims,
         to: ends.min().unwrap_or(usize::MAX),
     })
 }
 
-fn check_key(
-    key: &[&str],
-    turns: &[ExclusiveSpan],
-    upgraded: Option<&Op>,
-    findings: &mut Findings,
-) {
+fn check_key(key: &[&str], turns: &[ExclusiveSpan], findings: &mut Findings) {
     let mut open: Vec<&ExclusiveSpan> = Vec::new();
     for turn in turns {
-        let from = turn.claims.iter().map(|(claim, _)| claim.invoked).min();
+        let from = turn.claims.iter().map(|claim| claim.invoked).min();
         open.retain(|other| other.to > from.unwrap_or_default());
         findings.count_checked();
         for other in &open {
-            let is_first = other.priority >= turn.priority
-                || upgraded.is_some_and(|status| status.is_before(&other.first));
-            let is_held = |claim: &Op| {
-                let mut claims = other.claims.iter();
-                claims.any(|(held, ends_us)| held.is_before(claim) && claim.end_us < *ends_us)
-            };
-            let is_too_early = |claim: &&Op| {
-                let is_within = other.first.is_before(claim) && claim.returned < other.to;
-                is_within && (is_first || is_held(claim))
-            };
-            let mut claims = turn.claims.iter().map(|(claim, _)| claim);
-            if let Some(claim) = claims.find(is_too_early) {
+            let is_too_early =
+                |claim: &&Op| other.first.is_before(claim) && claim.returned < other.to;
+            if let Some(claim) = turn.claims.iter().find(is_too_early) {
                 let key = key.join("/");
                 let (one, two) = (other.uuid, turn.uuid);
                 let says = format!(

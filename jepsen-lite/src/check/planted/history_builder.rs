@@ -148,7 +148,6 @@ impl HistoryBuilder {
             leader,
             term,
             cluster_id: "cluster".into(),
-            has_version_6: true,
             nodes: nodes.collect(),
         };
         self.ok(call, Request::Status, Response::Status(view));
