@@ -242,8 +242,8 @@ optimized=(--config .config/optimized.toml -p corndogs -p simulation)
 cores=$(getconf _NPROCESSORS_ONLN)
 # With these numbers, the tests keep the processors busy. More would only make them time out.
 threads=$((3 * cores)) pytest_options=(-n $((2 * cores)) --dist loadgroup)
-# `tests/reliability.sh compatibility` runs this test.
-rust_skips=(--skip an_earlier_release_is_upgraded_without_an_error)
+# `tests/reliability.sh compatibility` runs these tests.
+rust_skips=(--skip members::upgrade::)
 # The tests are for this tree's binary, even if the environment names another one.
 export CORNDOGS_BIN=$target/debug/corndogs
 # Property tests try the same cases for the same seed.

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 PREVIOUS_RELEASE = "5f4fbe97"
-TEST = "members::upgrade::an_earlier_release_is_upgraded_without_an_error"
+TESTS = "members::upgrade::"
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 PROFILES = re.compile(r"^\[profile\..*\n(?:(?!\[).*\n)*", re.MULTILINE)
@@ -66,11 +66,11 @@ def main() -> int:
     tests = cargo(ROOT, TARGET, "--test", "cluster")["tests/cluster/main.rs"]
     released = Path(os.environ.get("CORNDOGS_OLD_BIN") or released_binary()).resolve(strict=True)
     env = {**os.environ, "CORNDOGS_BIN": str(current), "CORNDOGS_OLD_BIN": str(released)}
-    command = [tests, "--include-ignored", "--exact", TEST]
+    command = [tests, "--include-ignored", "--test-threads=1", TESTS]
     ran = subprocess.run(command, cwd=ROOT, env=env, stdout=subprocess.PIPE, text=True, timeout=TIMEOUT_S, check=False)
     print(ran.stdout)
     # The exit code is also 0 if no test has this name.
-    return 0 if "test result: ok. 1 passed" in ran.stdout else 1
+    return 0 if "test result: ok. 2 passed" in ran.stdout else 1
 
 
 if __name__ == "__main__":

@@ -6,8 +6,10 @@
 //!
 //! A node rejects a state, a snapshot or a log entry of a version that it doesn't support.
 
-/// The version of a new cluster.
+/// The version of an empty state, at which every log begins.
 pub const FIRST: u32 = 1;
+/// The oldest version at which this binary serves calls. It only replays the logs of earlier ones.
+pub const OLDEST_SERVED: u32 = 10;
 /// The newest version that this binary supports.
 pub const NEWEST: u32 = 11;
 /// A version for tests, which no release will use. Only debug builds support it.

@@ -12,6 +12,7 @@ use crate::common::history::{CallOutcome, Event};
 use crate::common::{Api, CallResult, FailureKind, Random, classify_failure, wait_until};
 use crate::load::{CLIENTS, Load};
 
+const HOLD: &str = "CORNDOGS_HOLD_VERSION";
 const LIMITED: &str = "limited";
 const MAX_WAITING: i64 = 5;
 
@@ -117,6 +118,25 @@ async fn round(apis: &[Api], number: usize) {
     .await;
 }
 
+async fn restart_with_this_build(cluster: &mut Cluster, id: u64) {
+    let node = cluster.node_mut(id);
+    let end = node.stop().await;
+    assert_eq!(end.code(), Some(0), "{}", node.stderr());
+    node.configure(|mut setup| {
+        setup.program = None;
+        setup.without_env(HOLD)
+    });
+    node.start();
+}
+
+fn earlier_release() -> Option<PathBuf> {
+    let path = std::env::var_os("CORNDOGS_OLD_BIN");
+    Some(
+        path.expect("CORNDOGS_OLD_BIN must name the binary of an earlier release")
+            .into(),
+    )
+}
+
 /// Restarts one node after the other with this build's program, the leader last.
 async fn upgrade(cluster: &mut Cluster, load: &Load) {
     load.progress().await;
@@ -124,15 +144,8 @@ async fn upgrade(cluster: &mut Cluster, load: &Load) {
     let mut order = cluster.other_ids(leader);
     order.push(leader);
     for id in order {
-        let node = cluster.node_mut(id);
-        let end = node.stop().await;
-        assert_eq!(end.code(), Some(0), "{}", node.stderr());
-        node.configure(|mut setup| {
-            setup.program = None;
-            setup
-        });
-        node.start();
-        node.wait_ready().await;
+        restart_with_this_build(cluster, id).await;
+        cluster.node_mut(id).wait_ready().await;
         load.progress().await;
     }
     wait_until("the newest version", async || {
@@ -147,12 +160,9 @@ async fn upgrade(cluster: &mut Cluster, load: &Load) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs an earlier release: tests/reliability.sh compatibility"]
 async fn an_earlier_release_is_upgraded_without_an_error() {
-    let old = std::env::var_os("CORNDOGS_OLD_BIN")
-        .map(PathBuf::from)
-        .expect("CORNDOGS_OLD_BIN must name the binary of an earlier release");
     let mut random = Random::seeded("upgrade");
     let mut cluster = Cluster::start_with(3, |mut setup| {
-        setup.program = Some(old);
+        setup.program = earlier_release();
         setup
     })
     .await;
@@ -213,4 +223,37 @@ async fn an_earlier_release_is_upgraded_without_an_error() {
         assert!(!is_over || task.current_state == "completed", "{task:?}");
     }
     assert_eq!(record.unknown, Vec::<String>::new(), "errors were seen");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an earlier release: tests/reliability.sh compatibility"]
+async fn old_nodes_keep_serving_an_outdated_cluster_until_the_last_one_stops() {
+    let mut cluster = Cluster::start_with(3, |mut setup| {
+        setup.program = earlier_release();
+        setup.env(HOLD, "9")
+    })
+    .await;
+    for id in [1, 2] {
+        restart_with_this_build(&mut cluster, id).await;
+        wait_until("the upgraded node explains its wait", async || {
+            let (code, text) = cluster.node(id).readyz().await;
+            assert_ne!(code, 200, "it serves at version 9");
+            text.contains("the cluster version is 9").then_some(())
+        })
+        .await;
+        // The upgraded node may pass the leadership on before the command returns, which then fails.
+        let transfer = ["transfer-leader", &id.to_string()];
+        cluster.run_command(3, &transfer).await;
+        wait_until("an old node leads again", async || {
+            let status = cluster.node(3).status().await?;
+            assert_eq!(status.cluster_version, 9);
+            (status.leader > id).then_some(())
+        })
+        .await;
+        cluster.api(3).assert_serves().await;
+    }
+    restart_with_this_build(&mut cluster, 3).await;
+    cluster.wait_all_ready().await;
+    cluster.wait_for_newest_version().await;
+    cluster.assert_same_state().await;
 }

@@ -9,7 +9,7 @@ use tonic::Code;
 use crate::common::cluster::Cluster;
 use crate::common::history::{CallOutcome, Event, History};
 use crate::common::workload::drain;
-use crate::common::{Random, TestClock, wait_until};
+use crate::common::{Random, wait_until};
 use crate::load::{Load, check_everywhere};
 
 /// Makes a debug build the next version of the program.
@@ -137,13 +137,16 @@ async fn a_cluster_goes_to_the_next_version_and_back_under_load() {
 
 #[tokio::test]
 async fn node_that_may_be_outdated_is_unavailable_instead_of_demanding_an_upgrade() {
-    let mut cluster = Cluster::start_with(3, |setup| setup.env(HOLD, "2")).await;
-    let request = SubmitTaskRequest {
-        keep_result: true,
+    let mut cluster = Cluster::start_with(3, |setup| setup.env(HOLD, "10")).await;
+    let request = PauseLimitRequest {
+        name: "org".into(),
+        key: "(no key)".into(),
+        pause_for: 1,
         ..Default::default()
     };
     wait_until("the ready node demands an upgrade", async || {
-        let error = cluster.api(1).submit(request.clone()).await.unwrap_err();
+        let error = cluster.api(1).client.pause_limit(request.clone()).await;
+        let error = error.unwrap_err();
         (error.code() == Code::FailedPrecondition).then_some(())
     })
     .await;
@@ -151,45 +154,9 @@ async fn node_that_may_be_outdated_is_unavailable_instead_of_demanding_an_upgrad
         cluster.node_mut(id).kill();
     }
     wait_until("the isolated node is unavailable", async || {
-        let error = cluster.api(1).submit(request.clone()).await.unwrap_err();
+        let error = cluster.api(1).client.pause_limit(request.clone()).await;
+        let error = error.unwrap_err();
         (error.code() == Code::Unavailable).then_some(())
     })
     .await;
-}
-
-/// Only time can show that a node stays unready. It checks its readiness ten times per second.
-async fn assert_waits_for_version(cluster: &Cluster, id: u64) {
-    wait_until("the node waits for the version", async || {
-        let (code, text) = cluster.node(id).readyz().await;
-        assert_ne!(code, 200, "it serves at version 1");
-        text.contains("cluster version").then_some(())
-    })
-    .await;
-    tokio::time::sleep(Duration::from_millis(400)).await;
-    assert_eq!(cluster.node(id).readyz().await.0, 503);
-}
-
-#[tokio::test]
-async fn new_cluster_waits_indefinitely_for_its_version() {
-    let (mut cluster, mut clock) = (Cluster::unstarted(3).await, TestClock::new());
-    // With this, node 3 takes part in the bootstrap, but not in raising the version.
-    cluster.node_mut(3).configure(|setup| setup.env(HOLD, "1"));
-    for node in cluster.nodes.values_mut() {
-        node.configure(|setup| clock.apply_to(setup));
-        node.start();
-    }
-    assert_waits_for_version(&cluster, 1).await;
-    clock.advance_s(60);
-    assert_waits_for_version(&cluster, 1).await;
-
-    cluster.node_mut(3).kill();
-    assert_waits_for_version(&cluster, 2).await;
-    cluster.node_mut(1).kill();
-    cluster.node_mut(1).start();
-    assert_waits_for_version(&cluster, 1).await;
-
-    cluster.node_mut(3).configure(|it| it.without_env(HOLD));
-    cluster.node_mut(3).start();
-    cluster.node_mut(1).wait_ready().await;
-    assert_eq!(version(&cluster, 1).await, NEWEST);
 }

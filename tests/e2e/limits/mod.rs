@@ -3,7 +3,6 @@
 pub mod bursts;
 pub mod keyed_limits;
 pub mod limit_access;
-pub mod limit_versions;
 pub mod limit_waits;
 pub mod queue_controls;
 pub mod queue_storage;

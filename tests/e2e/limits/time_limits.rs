@@ -1,7 +1,6 @@
 //! A queue's time limit, as a worker with only a generated client sees it.
 
 use corndogs::proto::v1alpha1::*;
-use corndogs_protocol::queue_settings::SCALARS;
 use tonic::Code;
 
 use crate::cli::commands::read;
@@ -76,25 +75,4 @@ async fn heartbeats_do_not_extend_a_limit_that_is_set_during_the_attempt() {
         ERROR
     );
     wait_for_state(&mut api, &young, "paid").await;
-}
-
-#[tokio::test]
-async fn earlier_cluster_version_rejects_a_setting_but_accepts_its_default() {
-    let server = Server::start_with(|setup| setup.env("CORNDOGS_HOLD_VERSION", "2")).await;
-    let mut api = server.api().await;
-    for setting in SCALARS.iter().filter(|setting| setting.gate.since > 2) {
-        let mut request = SetQueueRequest {
-            queue: "q".into(),
-            ..Default::default()
-        };
-        setting
-            .request
-            .set(&mut request, Some(setting.to_requested(0)));
-        api.client.set_queue(request.clone()).await.unwrap();
-        setting.request.set(&mut request, Some(1));
-        let status = api.client.set_queue(request).await.unwrap_err();
-        assert_eq!(status.code(), Code::FailedPrecondition);
-        let expected = format!("{} requires cluster version", setting.name);
-        assert!(status.message().contains(&expected), "{status}");
-    }
 }

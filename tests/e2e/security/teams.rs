@@ -196,7 +196,6 @@ async fn an_unknown_task_is_answered_as_for_everybody() {
 #[tokio::test]
 async fn keys_and_sessions_belong_to_their_caller() {
     let guarded = Guarded::start(&teams()).await;
-    version(&guarded.server, 2).await;
     let api = guarded.server.api().await;
     let keyed = |token: &str, request: SubmitTaskRequest| {
         let mut request = by(token, request);

@@ -4,14 +4,13 @@ use std::sync::LazyLock;
 
 use corndogs::proto::PUBLIC_DESCRIPTORS;
 use corndogs::proto::v1alpha1::*;
-use corndogs::version::TASK_STATUSES;
 use prost_reflect::{DescriptorPool, DynamicMessage};
 use serde_json::{Value, json};
 use tonic::Code;
 
 use super::additions::{claim, submit};
 use crate::common::worker_stream::complete_by_attempt;
-use crate::common::{Api, Server, error_mentions};
+use crate::common::{Api, Server};
 
 pub fn message<T: prost::Message + Default>(value: Value) -> T {
     static POOL: LazyLock<DescriptorPool> =
@@ -251,20 +250,4 @@ async fn bulk_operations_change_only_the_selected_statuses_and_keys() {
         queue.unwrap().into_inner().figures.unwrap().statuses,
         overview.statuses
     );
-}
-
-#[tokio::test]
-async fn a_cancel_that_older_nodes_would_widen_is_rejected() {
-    let hold = (TASK_STATUSES.since - 1).to_string();
-    let server = Server::start_with(|setup| setup.env("CORNDOGS_HOLD_VERSION", &hold)).await;
-    let mut api = server.api().await;
-    api.submit(submit("q")).await.unwrap();
-    for filter in [json!({"unique_key": "key"}), json!({"statuses": ["dead"]})] {
-        let cancel: CancelTasksRequest = message(json!({"target": {"filter": filter}}));
-        let error = api.client.cancel_tasks(cancel).await.unwrap_err();
-        assert!(error_mentions(&error, &["upgrade"]), "{error}");
-    }
-    let page = list(&mut api, json!({"filter": {"statuses": ["waiting"]}})).await;
-    assert_eq!(page.tasks.len(), 1);
-    assert_eq!(page.capabilities, ["argument_search"]);
 }

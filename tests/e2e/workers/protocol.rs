@@ -106,21 +106,6 @@ async fn capabilities_come_with_tasks_and_after_changes() {
 }
 
 #[tokio::test]
-async fn version_5_announces_and_accepts_no_release_or_fallback() {
-    let server = Server::start_with(|setup| setup.env("CORNDOGS_HOLD_VERSION", "5")).await;
-    let mut worker = worker_with_tasks(&mut server.api().await, 1).await;
-    assert_eq!(worker.capabilities, [&CAPABILITIES[..3]]);
-    let task = &worker.tasks[0];
-    let operations = vec![
-        Some(Act::Release(release(task))),
-        Some(Act::Fail(fail(task))),
-    ];
-    for response in worker.send_operations(operations).await {
-        assert_eq!((response.code, &*response.reason), (9, "cluster_version"));
-    }
-}
-
-#[tokio::test]
 async fn fail_and_release_return_the_state_despite_invalid_usage() {
     let server = Server::start().await;
     let mut api = server.api().await;

@@ -2,14 +2,12 @@
 
 use corndogs::proto::v1alpha1::work_act::Act;
 use corndogs::proto::v1alpha1::*;
-use corndogs::version::FURTHER_TASKS;
 use serde_json::json;
 use tonic::Code;
 
 use crate::common::worker_stream::{Worker, complete_by_attempt, credit, hello};
 use crate::common::{Api, Server, code, error_mentions, http_call, with_idempotency_key};
 use crate::security::access::{Guarded, by, caller, role};
-use crate::security::teams::version;
 use crate::tasks::client_uuids::uuid;
 
 fn submit(queue: &str, number: u128) -> SubmitTaskRequest {
@@ -199,7 +197,6 @@ async fn each_task_needs_the_role_on_its_queue() {
     .join(", ");
     let rules = caller("team", &may) + &caller("ops", &role("admin", "*"));
     let guarded = Guarded::start(&rules).await;
-    version(&guarded.server, FURTHER_TASKS.since).await;
     let mut client = guarded.server.api().await.client;
     client
         .submit_task(by("team", submit("q", 9)))
@@ -221,19 +218,4 @@ async fn each_task_needs_the_role_on_its_queue() {
         .complete_task(by("team", fan_out(&task, "q", 2)))
         .await;
     assert_eq!(done.unwrap().into_inner().next_task.unwrap().uuid, uuid(0));
-}
-
-#[tokio::test]
-async fn all_nodes_must_know_it() {
-    let hold = (FURTHER_TASKS.since - 1).to_string();
-    let server = Server::start_with(|setup| setup.env("CORNDOGS_HOLD_VERSION", &hold)).await;
-    let mut api = server.api().await;
-    let task = held(&mut api).await;
-    let status = api.complete(fan_out(&task, "parts", 2)).await.unwrap_err();
-    assert_eq!(status.code(), Code::FailedPrecondition);
-    assert!(
-        error_mentions(&status, &["further_tasks", "upgrade"]),
-        "{status}"
-    );
-    assert_eq!(api.get(&task.uuid).await.unwrap(), Some(task));
 }

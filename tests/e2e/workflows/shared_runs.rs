@@ -11,7 +11,7 @@ use tonic::transport::Channel;
 
 use crate::common::{http_call, wait_until};
 use crate::security::access::{Guarded, by, caller, role};
-use crate::security::teams::{cluster, command, version};
+use crate::security::teams::{cluster, command};
 
 type Client = CorndogsServiceClient<Channel>;
 
@@ -32,7 +32,6 @@ fn rules() -> String {
 
 async fn shared() -> (Guarded, Client) {
     let guarded = Guarded::start(&rules()).await;
-    version(&guarded.server, corndogs::version::RUN_SCOPES.since).await;
     let client = guarded.server.api().await.client;
     (guarded, client)
 }

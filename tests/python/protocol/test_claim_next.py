@@ -80,19 +80,10 @@ def rejected(code: grpc.StatusCode, words: str = "") -> Iterator[None]:
     assert (raised.value.code(), words in raised.value.details()) == (code, True), raised.value.details()
 
 
-def wait_for_capability(api: Api) -> None:
-    def capabilities() -> list[str]:
-        api.submit(queue="probe")
-        return api.call("GetNextTask", **api.claim(queue="probe")).capabilities
-
-    until(lambda: "claim_next" in capabilities(), "the capability")
-
-
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     server = Server(tmp_path_factory.mktemp("server"), "--max-payload", "3MiB")
     try:
-        wait_for_capability(Api(server.port))
         yield server
     finally:
         assert server.stop() == 0
@@ -267,16 +258,6 @@ def test_batches_frameworks_and_streams_reject_the_field(api: Api) -> None:
     assert api.counts() == {"charging": 1, "new": 1}
 
 
-def test_field_is_ignored_before_cluster_version_9(start: Callable[..., Server]) -> None:
-    api = Api(start("--hold-version", "8").port)
-    tasks = {method: api.running() for method in ("CompleteTask", "UpdateTask")}
-    api.submit()
-    for method, task in tasks.items():
-        assert not api.finish(method, task, key=method).HasField("claimed_task")
-    assert api.counts() == {"new": 1, "paid": 1}
-    assert "claim_next" not in api.call("GetNextTask", **api.claim()).capabilities
-
-
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
     if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=400m", "corndogs-test", tmp_path], check=False).returncode:
@@ -288,7 +269,6 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 def test_almost_full_disk_skips_only_the_claim(small_disk: Path, start: Callable[..., Server]) -> None:
     server = start(home=small_disk)
     api = Api(server.port)
-    wait_for_capability(api)
     task = api.running()
     api.call("SubmitTasks", tasks=[api.new_task()] * 2)
     first = api.finish("CompleteTask", task, key="first")
@@ -317,7 +297,6 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     (home / "access").write_text(rules)
     server = Server(home, f"--access={home / 'access'}")
     try:
-        wait_for_capability(Api(server.port, token="admin"))
         yield server
     finally:
         assert server.stop() == 0
@@ -368,7 +347,6 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     cluster = Cluster(tmp_path_factory.mktemp("cluster"))
     try:
         for port in cluster.ports:
-            wait_for_capability(Api(port))
         yield cluster
     finally:
         for node in list(cluster.processes):

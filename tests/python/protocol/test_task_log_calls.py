@@ -122,12 +122,6 @@ def test_invalid_write_names_its_field_and_stores_nothing(api):
     assert api.read(good["uuid"]) == []
 
 
-def test_earlier_cluster_version_rejects_logs(start):
-    api = Api(start("--hold-version", "8"))
-    error = api.error("WriteTaskLogs", writes=[{"uuid": api.running(), "attempt": 1, "text": "x"}])
-    assert error["code"] == "failed_precondition" and "cluster version 9" in error["message"]
-
-
 def test_callers_reach_only_the_logs_of_their_queues(start, tmp_path):
     rules = ""
     for name, roles, queue in [("worker", '"submit", "work"', "a"), ("reader", '"read"', "a"), ("other", '"operate"', "b")]:

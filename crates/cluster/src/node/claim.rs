@@ -21,7 +21,6 @@ use crate::proto::durable::{self, RequestKey, command::Kind};
 use crate::queue::Outcome;
 use crate::read::claims;
 use crate::store::View;
-use corndogs_protocol::version;
 pub use next_claim::NextClaim;
 
 /// The outcome of a claim, and the memory that was reserved for its tasks.
@@ -87,14 +86,6 @@ impl Node {
         })
     }
 
-    /// Lets a claim that is about to be proposed yield to the waiting claims of other stages.
-    fn name_rivals(&self, claim: &mut durable::Claim) {
-        self.waits.tickets.name_rivals(claim);
-        if !claim.rivals.is_empty() && !self.has(version::STAGE_ORDER) {
-            claim.rivals.clear();
-        }
-    }
-
     fn demand_of(&self, kind: &Kind) -> Demand<'_> {
         let (max_tasks, max_bytes) = match kind {
             Kind::ClaimTasks(batch) => (batch.max_tasks, batch.max_bytes),
@@ -143,12 +134,10 @@ impl Node {
         call: &ClaimCall,
     ) -> Result<Outcome, NodeError> {
         if let Some(claim) = claim_in(&mut kind) {
-            self.name_rivals(claim);
+            self.waits.tickets.name_rivals(claim);
         }
         let new_watch = || self.claim_watcher.watch(key.clone());
-        let watch = self
-            .has(version::UNRECEIVED_CLAIMS)
-            .then(|| call.watch.get_or_init(new_watch).clone());
+        let watch = Some(call.watch.get_or_init(new_watch).clone());
         let command = self.accept(Envelope::from(key).wrap(kind)).await?;
         self.proposer.propose_watched(&command, watch).await
     }

@@ -5,8 +5,6 @@
 
 use std::time::Duration;
 
-use corndogs_protocol::version;
-
 use super::list::SCAN_CHUNK_TASKS;
 use super::{Node, NodeError};
 use crate::clock;
@@ -118,11 +116,6 @@ pub async fn watch(node: Node) {
 /// If the caller's clock or the other nodes' clocks disagree with it, or the cluster can't make the change now.
 pub async fn set_cluster_time(node: &Node, request: SetClock) -> Result<ClockSet, ChangeFailure> {
     let refused = |why: String| Err(ChangeFailure::Refused(why));
-    if !node.has(version::CLOCK_RESETS) {
-        return refused(
-            "setting the cluster's time requires the same version on all nodes; finish the upgrade and retry".into(),
-        );
-    }
     if let Some(why) = messages::leader_mismatch(&node.nodes().await, node.leader_id()) {
         return refused(why);
     }

@@ -20,7 +20,6 @@ use super::health::Health;
 use crate::background;
 use crate::blocking;
 use crate::clock;
-use crate::proto::cluster;
 use crate::raft::pending_batches::BatchFailure;
 use crate::store::rows::ExpiringKind;
 use crate::store::{DiskSpace, SpaceEstimate, View};
@@ -53,25 +52,7 @@ const AMPLE_BYTES: u64 = 2 << 30;
 /// Even on a full disk, a snapshot is not taken to free less than this.
 const MIN_RECLAIMED_BYTES: u64 = 1 << 20;
 
-/// How the reason for rejecting writes begins on a disk that is short of space. Versions up to 0.3.0 send and read only
-/// this text, instead of the fields of a node's status.
 const ALMOST_FULL: &str = "the disk is almost full";
-/// How that reason ends if the node can still write its log.
-const DRAINABLE: &str = "writes that finish tasks are accepted";
-
-/// Whether a node's status says that it accepts at least the writes that finish tasks.
-pub fn can_finish_tasks(status: &cluster::Node) -> bool {
-    status.can_finish_tasks.unwrap_or_else(|| {
-        status.refuses_writes.is_empty() || status.refuses_writes.ends_with(DRAINABLE)
-    })
-}
-
-/// Whether a node's status says that it rejects writes for lack of space.
-pub fn is_disk_almost_full(status: &cluster::Node) -> bool {
-    status
-        .is_disk_almost_full
-        .unwrap_or_else(|| status.refuses_writes.starts_with(ALMOST_FULL))
-}
 
 impl Node {
     /// Whether the disk has too little space for submits.
@@ -217,7 +198,7 @@ async fn watch(node: Node, data_dir: PathBuf, has_other: Arc<AtomicBool>) {
         let health = match now {
             SpaceLevel::Enough => Health::Ready,
             SpaceLevel::Little if !has_other.load(Ordering::Relaxed) => Health::Tight(format!(
-                "{why}; until space is freed, writes that need more space (such as submits) are rejected, and {DRAINABLE}"
+                "{why}; until space is freed, writes that need more space (such as submits) are rejected, and writes that finish tasks are accepted"
             )),
             _ => Health::ReadOnly(format!("{why}; writes are rejected until space is freed")),
         };
@@ -432,17 +413,6 @@ fn larger_disk_bytes(node: &Node) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_text_decides_only_for_a_peer_that_sends_no_fields() {
-        let mut status = cluster::Node {
-            refuses_writes: "the disk is almost full; writes that finish tasks are accepted".into(),
-            ..cluster::Node::default()
-        };
-        assert!(is_disk_almost_full(&status) && can_finish_tasks(&status));
-        (status.is_disk_almost_full, status.can_finish_tasks) = (Some(false), Some(false));
-        assert!(!is_disk_almost_full(&status) && !can_finish_tasks(&status));
-    }
 
     #[test]
     fn compaction_continues_until_submits_are_accepted_again() {

@@ -185,7 +185,7 @@ impl Node {
         writer.is_some()
     }
 
-    async fn transfer_leadership_to(&self, to: Option<u64>) {
+    pub(super) async fn transfer_leadership_to(&self, to: Option<u64>) {
         match self.raft.transfer_leader(to, TRANSFER_TIMEOUT).await {
             Ok(leader) => tracing::info!(%leader, "leadership transferred"),
             Err(why) => tracing::warn!("cannot transfer leadership: {why}"),

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::{Node, NodeError};
-use crate::proto::durable::{RaiseVersion, command::Kind};
+use super::{Node, version_raise};
 use crate::raft::member_id::MemberId;
 use crate::raft::network::handshake::MembershipStatus;
 use crate::raft::{ChangeFailure, GroupStatus, Leadership, Member};
@@ -23,9 +22,6 @@ const REMOVAL_CHECK_TICKS: u32 = 16;
 /// Once per this many intervals, the leader checks whether all members support a higher cluster version, and whether
 /// members that have moved respond at their new address.
 const SLOW_CHECK_TICKS: u32 = 8;
-/// For this many intervals after startup, the leader checks the version every time, so that a new cluster reaches its
-/// version before much is applied under older rules.
-const STARTUP_TICKS: u32 = 40;
 
 /// Runs until the node stops. The leader promotes learners that have caught up, and writes changed addresses from the
 /// configuration to the log.
@@ -56,9 +52,8 @@ pub async fn run(node: Node) {
         if !node.raft.is_leader() {
             continue;
         }
-        let is_new = turn < STARTUP_TICKS && node.health.accepts_all_writes();
-        if is_new || turn.is_multiple_of(SLOW_CHECK_TICKS) {
-            let raised = raise_version(&node).await;
+        if turn.is_multiple_of(SLOW_CHECK_TICKS) && node.health.accepts_all_writes() {
+            let raised = version_raise::advance(&node).await;
             versions.warn_if_changed("cannot raise the cluster version", raised);
         }
         if turn.is_multiple_of(SLOW_CHECK_TICKS) {
@@ -94,40 +89,6 @@ async fn advance_change(node: &Node) -> Result<(), ChangeFailure> {
         Some(id) if !status.is_changing => node.raft.promote(id).await,
         _ => Ok(()),
     }
-}
-
-/// Raises the cluster's version to the highest one that every member agrees to.
-async fn raise_version(node: &Node) -> Result<(), NodeError> {
-    let Ok(_joining) = node.joining.try_lock() else {
-        return Ok(());
-    };
-    if let Some(raise) = raise_version_command(node).await {
-        node.execute(raise, None).await?;
-    }
-    Ok(())
-}
-
-/// The command that raises the cluster version to the highest one that all members agree to; `None` if the cluster
-/// already has that version.
-pub(super) async fn raise_version_command(node: &Node) -> Option<Kind> {
-    if node.agreed_version <= node.version() {
-        return None;
-    }
-    // A node that doesn't respond agrees to no version.
-    let agreed = node.nodes().await.into_iter();
-    let version = agreed.map(|node| node.agreed_version).min().unwrap_or(0);
-    if version <= node.version() {
-        return None;
-    }
-    tracing::info!(
-        version,
-        "raising the cluster version, which all members support"
-    );
-    let cluster_id = node.peers.cluster_id();
-    Some(Kind::RaiseVersion(RaiseVersion {
-        version,
-        cluster_id: cluster_id.map(|id| id.to_string()).unwrap_or_default(),
-    }))
 }
 
 /// Whether any member reports that this node was removed. Also records if one reports that it was replaced. The node

@@ -47,6 +47,7 @@ mod task_progress;
 mod time_limits;
 mod timers;
 mod version_gate;
+mod version_raise;
 mod wait;
 
 use crate::clock::Clock;
@@ -60,7 +61,7 @@ use crate::store::{DiskSpace, Store, StoreError, View};
 pub use backups::LastBackup;
 pub use claim::{ClaimCall, NextClaim, claim_in};
 pub use clock_skew::describe_skew;
-pub use disk_space::{can_finish_tasks, is_disk_almost_full, reserve_bytes};
+pub use disk_space::reserve_bytes;
 use disk_stall::DiskMonitor;
 pub use error::NodeError;
 use health::{Health, HealthState};
@@ -227,7 +228,7 @@ impl Node {
     }
 
     fn check_writes(&self, commands: &[durable::Command]) -> Result<(), NodeError> {
-        self.check_known_version(commands)?;
+        self.check_version(commands)?;
         self.check_admission(commands)
     }
 

@@ -3,14 +3,11 @@
 use std::time::Duration;
 
 use super::health::Health;
-use super::membership_reconciler::raise_version_command;
-use super::{Node, scrub};
+use super::{Node, scrub, version_raise};
 use crate::clock;
-use crate::proto::durable::Command;
 use crate::raft::network::gate::replaced_message;
 use crate::raft::pending_batches::BatchFailure;
 use crate::raft::{GroupStatus, Leadership};
-use corndogs_protocol::version;
 
 /// How often to check Raft's status.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -130,6 +127,11 @@ async fn become_ready(node: &Node, status: &GroupStatus, first_target: u64) {
         set_catching_up(node, &format!("applying the log up to entry {target}"));
         return;
     }
+    // The leader may run a release whose responses to the following steps this one cannot read.
+    if let Some(why) = version_raise::outdated_reason(node).filter(|_| !node.raft.is_leader()) {
+        set_catching_up(node, &why);
+        return;
+    }
     if let Err(why) = node.reader.wait().await {
         tracing::debug!("not caught up with the leader yet: {why}");
         if matches!(node.health.get(), Health::Starting(_)) {
@@ -154,14 +156,17 @@ async fn become_ready(node: &Node, status: &GroupStatus, first_target: u64) {
         return;
     };
     node.clock.observe(replicated);
-    // Raise the version before serving, so that the first callers of a new server or cluster see the final version.
-    let leads_new = is_new_cluster(node) && node.raft.is_leader();
-    if (status.is_only_voter() || leads_new) && health.write_rejection().is_none() {
-        raise_initial_version(node).await;
+    // A single node raises even a version that it could serve, so that its first callers see the final one.
+    let must_raise = status.is_only_voter() || version_raise::obstacle(node).is_some();
+    if must_raise
+        && node.raft.is_leader()
+        && health.write_rejection().is_none()
+        && let Err(why) = version_raise::advance(node).await
+    {
+        tracing::warn!("cannot raise the cluster version: {why}; will retry");
     }
-    if is_new_cluster(node) {
-        let what = "waiting for all members to agree on a cluster version above 1; start each of them with this release, and without --hold-version 1";
-        set_catching_up(node, what);
+    if let Some(why) = version_raise::obstacle(node) {
+        set_catching_up(node, &why);
         return;
     }
     if node.peers.fence().is_some() {
@@ -198,26 +203,6 @@ impl Node {
         let rejects_entries = self.raft.log().is_full() && !self.raft.is_leader();
         let disk = self.room.lock().clone().filter(|_| rejects_entries);
         self.snapshot_failure().or_else(|| disk?.growth_rejection())
-    }
-}
-
-/// Whether the members have not yet agreed on a version. Until then, commands would lack every later fix.
-fn is_new_cluster(node: &Node) -> bool {
-    node.version() == version::FIRST && node.agreed_version > version::FIRST
-}
-
-async fn raise_initial_version(node: &Node) {
-    let _joining = node.joining.lock().await;
-    let Some(raise) = raise_version_command(node).await else {
-        return;
-    };
-    let command = Command {
-        kind: Some(raise),
-        key: None,
-        audit_record: None,
-    };
-    if let Err(why) = node.proposer.propose(&command).await {
-        tracing::warn!("cannot raise the cluster version: {why}; will retry");
     }
 }
 

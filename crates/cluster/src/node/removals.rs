@@ -62,6 +62,7 @@ async fn read(node: &Node) -> Result<std::collections::BTreeMap<u64, bool>, Chan
 
 /// Bypasses the node's health, because a membership change may be the remedy for it.
 async fn propose(node: &Node, change: SetRemovals) -> Result<(), ChangeFailure> {
+    // For the same reason, the cluster's version may still be one whose binaries cannot apply the command.
     if !node.has(version::REMOVALS) {
         return Ok(());
     }

@@ -13,9 +13,6 @@ use crate::clock;
 use crate::proto::durable::Command;
 use crate::queue::Outcome;
 
-/// How long a call waits for a higher cluster version. A new cluster reaches its version shortly after its nodes are
-/// ready.
-const VERSION_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Node {
@@ -23,7 +20,6 @@ impl Node {
     fn retry_timeout(&self, refusal: &NodeError) -> Duration {
         let is_short = matches!(self.health.get(), Health::Tight(_) | Health::ReadOnly(_));
         match refusal {
-            NodeError::TooEarly(_) => VERSION_TIMEOUT,
             NodeError::AwaitsSpace(_) => SPACE_TIMEOUT,
             NodeError::Unavailable(_) | NodeError::DiskFull(_)
                 if is_short && self.makes_room.load(Ordering::Relaxed) =>
@@ -57,7 +53,7 @@ impl Node {
         };
         Box::pin(async move {
             let Some(held) = held else {
-                return Err(node.unavailable_if_outdated(refusal));
+                return Err(refusal);
             };
             let began = clock::monotonic();
             while clock::monotonic().saturating_sub(began) < node.retry_timeout(&refusal) {
@@ -73,7 +69,7 @@ impl Node {
                     Err(error) => refusal = error,
                 }
             }
-            Err(node.unavailable_if_outdated(refusal))
+            Err(refusal)
         })
     }
 }

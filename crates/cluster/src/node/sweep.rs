@@ -15,7 +15,6 @@ use super::{Envelope, Node, NodeError};
 use crate::proto::durable::{self, command::Kind};
 use crate::queue::Outcome;
 use crate::store::rows::Timer;
-use corndogs_protocol::version;
 pub use delays::promote_delayed;
 pub use logged_time::persist_time;
 pub use regrouping::regroup;
@@ -93,7 +92,7 @@ impl Node {
     }
 
     async fn time_out_all(&self) -> Result<(), NodeError> {
-        if self.has(version::TIMERS_BY_QUEUE) && self.run_timeouts_by_queue().await? {
+        if self.run_timeouts_by_queue().await? {
             return Ok(());
         }
         self.sweep_timeouts(0, "", Envelope::default())

@@ -241,7 +241,6 @@ pub async fn broadcast(node: Node) {
             let told = node.peers.send_progress(member.id, said.clone());
             timeout(RESPONSE_TIMEOUT, told)
         });
-        // Errors are ignored: an older version doesn't support the call.
         join_all(told).await;
     }
 }

@@ -254,7 +254,7 @@ impl Raft {
     /// If this node is not the leader, or no quorum responds.
     pub async fn read_index(&self) -> Result<ReadIndex, RaftFailure> {
         match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
-            Ok(linearizer) => Ok(ReadIndex::Entry(*linearizer.read_log_id().log_id())),
+            Ok(linearizer) => Ok(ReadIndex(*linearizer.read_log_id().log_id())),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
                 Err(RaftFailure::NoQuorum)
             }

@@ -51,36 +51,19 @@ pub struct AppliedEntry {
     pub leader: Option<LeaderId>,
 }
 
-/// How far a node must have applied the log before a read.
+/// How far a node must have applied the log before a read: to this entry, or to any entry of a later leader. That leader
+/// may have replaced this one, and its log may end earlier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReadIndex {
-    /// This entry, or any entry of a later leader. That leader may have replaced this one, and its log may end earlier.
-    Entry(LogId),
-    /// Leaders before version 0.3.0 report only the index.
-    Index(u64),
-}
+pub struct ReadIndex(pub(super) LogId);
 
 impl ReadIndex {
     /// The entry's index.
     pub fn index(self) -> u64 {
-        match self {
-            Self::Entry(log_id) => log_id.index,
-            Self::Index(index) => index,
-        }
-    }
-
-    pub(super) fn log_id(self) -> Option<LogId> {
-        match self {
-            Self::Entry(log_id) => Some(log_id),
-            Self::Index(_) => None,
-        }
+        self.0.index
     }
 
     pub(super) fn is_reached_by(self, applied: AppliedEntry) -> bool {
-        match self {
-            Self::Entry(id) => (applied.leader, applied.index) >= (Some(id.leader_id), id.index),
-            Self::Index(index) => applied.index >= index,
-        }
+        (applied.leader, applied.index) >= (Some(self.0.leader_id), self.0.index)
     }
 }
 

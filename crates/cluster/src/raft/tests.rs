@@ -314,11 +314,9 @@ fn read_proceeds_once_a_later_leader_has_replaced_its_entry() {
             node_id: MemberId::founder(1),
         }),
     };
-    let read = ReadIndex::Entry(log_id(10));
+    let read = ReadIndex(log_id(10));
     assert!(!read.is_reached_by(applied(3, 9)));
     assert!(!read.is_reached_by(applied(2, 11)));
     assert!(read.is_reached_by(applied(3, 10)));
     assert!(read.is_reached_by(applied(4, 8)));
-    assert!(!ReadIndex::Index(10).is_reached_by(applied(4, 8)));
-    assert!(ReadIndex::Index(10).is_reached_by(applied(4, 10)));
 }

@@ -9,8 +9,9 @@ use super::node_id::NodeId;
 use super::settings::{ConfigBuilder, LogFormat};
 use super::url_template::parse_url_template;
 use super::value::{
-    is_keyword, parse_bool, parse_duration, parse_duration_or_keyword, parse_log_level,
-    parse_members, parse_name, parse_positive, parse_seconds, parse_size, parse_socket_addr,
+    is_keyword, parse_bool, parse_duration, parse_duration_or_keyword, parse_held_version,
+    parse_log_level, parse_members, parse_name, parse_positive, parse_seconds, parse_size,
+    parse_socket_addr,
 };
 use super::webhook_url::{MessageFormat, WebhookUrl, check_secret_path, parse_dashboard_url};
 use crate::node::history::SizeLimit;
@@ -96,7 +97,7 @@ options! {
     "snapshot-every", "N", "100000", "Number of log entries between snapshots. A snapshot is taken only once the log is also larger than the previous snapshot", |d, t| parse_positive(t).map(|v| d.config.snapshot_every = v);
     "default-claim-timeout", "DURATION", "1h", "Lease duration (visibility timeout) of a claim if the claim, the task and its queue specify none. 0: the lease never expires", |d, t| parse_seconds(t).map(|v| d.config.default_claim_timeout_s = v.max(0));
     "as-original", "true|false", "false", "Compatibility mode for clients that rely on how the original Corndogs compares queue and state, leases tasks and handles timeouts", |d, t| parse_bool(t).map(|v| d.config.as_original = v);
-    "hold-version", "N", "", "Keep the cluster version at N or below, so that nodes can be rolled back to an earlier release", |d, t| parse_positive(t).map(|v| d.config.hold_version = u32::try_from(v).ok());
+    "hold-version", "N", "", "Keep the cluster version at N or below, so that nodes can be rolled back to an earlier release; at least 10", |d, t| parse_held_version(t).map(|v| d.config.hold_version = Some(v));
     "timeout-sweep", "DURATION|off", "1s", "Interval at which the server automatically times out overdue tasks", |d, t| parse_duration_or_keyword(t, "off").map(|v| d.config.timeout_sweep = v);
     "archive-retention", "DURATION|forever", "7d", "Retention period of finished tasks in the archive. If this option is set, it takes precedence over --max-archive", |d, t| parse_duration_or_keyword(t, "forever").map(|v| d.config.archive_retention = v);
     "payload-retention", "DURATION|off", "off", "Retention period of the payloads and step values of finished tasks, unless their queue has its own. They count towards --max-archive", |d, t| parse_duration_or_keyword(t, "off").map(|v| d.config.payload_retention = v);

@@ -9,6 +9,7 @@ use tracing::level_filters::LevelFilter;
 
 pub use super::time_parser::parse_duration;
 use crate::proto::MAX_NODE_ID;
+use crate::version::OLDEST_SERVED;
 
 /// A value formatted for a message: quoted, and truncated if it is long.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -111,6 +112,16 @@ pub fn parse_positive(text: &str) -> Result<u64, String> {
     match text.trim().parse() {
         Ok(number) if number > 0 => Ok(number),
         _ => Err("must be a whole number greater than 0".to_owned()),
+    }
+}
+
+/// A cluster version at which this binary can serve.
+pub fn parse_held_version(text: &str) -> Result<u32, String> {
+    match u32::try_from(parse_positive(text)?).unwrap_or(u32::MAX) {
+        version @ OLDEST_SERVED.. => Ok(version),
+        _ => Err(format!(
+            "must be at least {OLDEST_SERVED}, because this release serves no earlier cluster version; to keep a rollback possible, upgrade to 0.7.0 first"
+        )),
     }
 }
 

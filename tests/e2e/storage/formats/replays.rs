@@ -46,13 +46,19 @@ fn stopped_nodes_replay_to_their_recorded_hashes() {
     assert_recorded(lines);
 }
 
-/// Extracts an archive of `write_crashes.py`, and replays each node's log, with and without its checkpoint.
-fn extract_and_replay(name: &str, nodes: u64) -> TempDir {
+/// Extracts an archive of `write_crashes.py`.
+fn extract(name: &str) -> TempDir {
     let home = tempfile::tempdir().unwrap();
     let archive = formats().join(format!("crashes/{name}.tar.gz"));
     let mut tar = Command::new("tar");
     let status = tar.arg("-xzf").arg(archive).current_dir(&home).status();
     assert!(status.unwrap().success());
+    home
+}
+
+/// Also replays each node's log, with and without its checkpoint.
+fn extract_and_replay(name: &str, nodes: u64) -> TempDir {
+    let home = extract(name);
     let mut lines = Vec::new();
     for id in 1..=nodes {
         let [crashed, rebuilt] = ["", "-rebuilt"].map(|end| home.path().join(format!("{id}{end}")));
@@ -97,22 +103,60 @@ async fn assert_node_recovers(version: u32) {
     assert_has_acknowledged_tasks(server.api().await, home.path()).await;
 }
 
+async fn unstarted_cluster(home: &Path, clock: &TestClock) -> Cluster {
+    let mut cluster = Cluster::unstarted(3).await;
+    for (id, node) in &mut cluster.nodes {
+        node.set_data_dir(home.join(id.to_string()));
+        node.configure(|setup| clock.apply_to(setup));
+    }
+    cluster
+}
+
 /// One log lacks half of the entries and ends with one that must be overwritten. Another ends with an uncommitted entry.
 async fn assert_cluster_recovers(version: u32) {
     let (home, clock) = (
         extract_and_replay(&format!("{version}-cluster"), 3),
         later_clock(),
     );
-    let mut cluster = Cluster::unstarted(3).await;
-    for (id, node) in &mut cluster.nodes {
-        node.set_data_dir(home.path().join(id.to_string()));
-        node.configure(|setup| clock.apply_to(setup));
-        node.start();
-    }
+    let mut cluster = unstarted_cluster(home.path(), &clock).await;
+    cluster.nodes.values_mut().for_each(|node| node.start());
     cluster.wait_all_ready().await;
     cluster.wait_for_newest_version().await;
     assert_has_acknowledged_tasks(cluster.api(1), home.path()).await;
     cluster.assert_same_state().await;
+}
+
+/// Any two nodes have every acknowledged entry. The third joins later, with its old log.
+async fn assert_majority_recovers(version: u32) {
+    let clock = later_clock();
+    for absent in 1..=3 {
+        let home = extract(&format!("{version}-cluster"));
+        let mut cluster = unstarted_cluster(home.path(), &clock).await;
+        let present = cluster.other_ids(absent);
+        present.iter().for_each(|id| cluster.node_mut(*id).start());
+        for id in &present {
+            cluster.node_mut(*id).wait_ready().await;
+        }
+        assert_has_acknowledged_tasks(cluster.api(present[0]), home.path()).await;
+        let status = cluster.node(present[0]).status().await.unwrap();
+        assert_eq!(status.cluster_version, 10, "a rollback stays possible");
+        cluster.node_mut(absent).start();
+        cluster.wait_all_ready().await;
+        cluster.wait_for_newest_version().await;
+        cluster.assert_same_state().await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn cluster_of_version_5_recovers_without_any_one_node() {
+    assert_majority_recovers(5).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn cluster_of_version_9_recovers_without_any_one_node() {
+    assert_majority_recovers(9).await;
 }
 
 macro_rules! crash_tests {

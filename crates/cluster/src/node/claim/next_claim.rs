@@ -6,7 +6,6 @@ use crate::node::{Envelope, Node, NodeError};
 use crate::proto::durable::{self, RequestKey, command::Kind};
 use crate::queue::Outcome;
 use crate::read::claims;
-use corndogs_protocol::version;
 
 /// A claim that accompanies another command.
 pub struct NextClaim<'a> {
@@ -50,9 +49,6 @@ impl Node {
         &self,
         next: NextClaim<'_>,
     ) -> Option<(durable::Command, Option<DeliveryPermit>)> {
-        if !self.has(version::CLAIM_NEXT) {
-            return None;
-        }
         // The claim would always take the slot that its worker has just freed, and starve other states, queues and nodes.
         let is_limited =
             self.read_local(|view| Ok(claims::has_concurrency_limit(view, &next.claim)));
@@ -67,7 +63,7 @@ impl Node {
             only_replays: memory.is_none(),
             ..next.claim
         };
-        self.name_rivals(&mut claim);
+        self.waits.tickets.name_rivals(&mut claim);
         (memory.is_some() || next.key.is_some())
             .then(|| (Envelope::from(next.key).wrap(Kind::Claim(claim)), memory))
     }

@@ -101,7 +101,7 @@ impl Node {
         batch
             .next
             .iter_mut()
-            .for_each(|next| self.name_rivals(next));
+            .for_each(|next| self.waits.tickets.name_rivals(next));
         self.execute(Kind::ClaimTasks(batch), None)
     }
 

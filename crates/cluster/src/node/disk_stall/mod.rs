@@ -63,7 +63,6 @@ async fn compare_with_voters(node: Node) {
     }
 }
 
-/// Nodes of earlier versions report no wait, and so count as faster. They never withdraw, so this causes no loop.
 async fn has_faster_quorum(node: &Node, wait: Duration) -> bool {
     let status = node.status();
     let mut responses = FuturesUnordered::new();

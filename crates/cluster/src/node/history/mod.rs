@@ -18,8 +18,6 @@ mod size_limits;
 
 use std::time::Duration;
 
-use corndogs_protocol::version;
-
 use super::step_throttle::StepThrottle;
 use super::{Node, NodeError};
 use crate::background;
@@ -52,7 +50,7 @@ pub(super) fn start(node: &Node) {
 /// Waits for the next check, and returns whether this node enforces size limits now.
 async fn may_enforce_size(node: &Node) -> bool {
     tokio::time::sleep(INTERVAL).await;
-    node.is_ready_leader() && node.has(version::BOUNDED_HISTORY)
+    node.is_ready_leader()
 }
 
 async fn enforce_retention(node: Node) {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use corndogs_protocol::version;
 use metrics::counter;
 
 use super::{INTERVAL, as_ns, may_enforce_size};
@@ -23,7 +22,7 @@ pub(super) async fn replicate_default(node: Node) {
     loop {
         let current = node.read_local(|view| kept_payloads::default_retention_ns(view));
         if current.is_ok_and(|current| current != kept_ns) {
-            if !node.is_ready_leader() || !node.has(version::KEPT_PAYLOADS) {
+            if !node.is_ready_leader() {
                 tokio::time::sleep(PENDING_INTERVAL).await;
                 continue;
             }

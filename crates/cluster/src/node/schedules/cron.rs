@@ -62,7 +62,6 @@ pub fn normalize(text: &str) -> Result<String, String> {
             ));
         }
     }
-    reject_newer_syntax(&fields, weekday)?;
     let month = normalize_names(month, &MONTH_ABBREVIATIONS, &MONTH_NAMES);
     let weekday = normalize_names(weekday, &DAY_ABBREVIATIONS, &DAY_NAMES);
     // As in crond: if either day field begins with `*`, both day fields must match, instead of either one.
@@ -75,22 +74,6 @@ pub fn normalize(text: &str) -> Result<String, String> {
     };
     let before = before.join(" ");
     Ok(format!("{before} {day} {month} {sign}{weekday}"))
-}
-
-/// croner accepts these forms, but the schedule would stop under a leader of 0.6.0 or after a rollback.
-fn reject_newer_syntax(fields: &[&str], weekday: &str) -> Result<(), String> {
-    let is_wildcard = |item: &str| matches!(item, "*" | "?" | "+*" | "+?");
-    let has_wildcard = |field: &&&str| field.contains(',') && field.split(',').any(is_wildcard);
-    if let Some(field) = fields.iter().find(has_wildcard) {
-        return Err(format!("the list {field:?} contains a wildcard"));
-    }
-    let lacks_hash = |item: &&str| {
-        item.ends_with(['L', 'l']) && item.contains(['-', '/']) && !item.contains('#')
-    };
-    match weekday.split(',').find(lacks_hash) {
-        Some(item) => Err(format!("the range {item:?} needs #L instead of L")),
-        None => Ok(()),
-    }
 }
 
 fn normalize_alias(fields: &[&str]) -> Result<String, String> {
@@ -162,6 +145,7 @@ mod tests {
             ("0 0 1 * MON", "0 0 1 * MON"),
             ("30 0 0 1 * MON", "30 0 0 1 * MON"),
             ("0 0 * * MON-FRI#L", "0 0 * * MON-FRI#L"),
+            ("*,5 * * * *", "*,5 * * * *"),
             ("@midnight", "@daily"),
             ("@Daily", "@daily"),
             ("@Every  90m", "@every 1h30m"),
@@ -186,8 +170,6 @@ mod tests {
             "@every 4294967295w",
             "0 0 0 1 1 * 2030",
             "0 3 , * *",
-            "*,5 * * * *",
-            "0 0 * * MON-FRIL",
         ] {
             assert!(normalize(wrong).is_err(), "{wrong}");
         }

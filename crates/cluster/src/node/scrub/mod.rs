@@ -125,7 +125,6 @@ pub async fn compare_with_peers(node: &Node) -> bool {
         .filter(|member| member.id != status.id);
     let answers = join_all(others.map(async |member| {
         let answer = node.peers.state_hashes(member.id);
-        // A peer with an older version doesn't support the call, and is skipped.
         let answer = tokio::time::timeout(RESPONSE_TIMEOUT, answer).await.ok()?;
         Some((member.id.id(), answer.ok()?))
     }));

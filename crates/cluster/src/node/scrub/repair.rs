@@ -293,9 +293,6 @@ impl Repair {
             return self.continue_from_peer().await;
         }
         let left = self.require_local_damage(left).await?;
-        if !version::VALUE_REPAIR.is_in(self.node.agreed_version) {
-            return Err(self.stop_node("a log entry needs a value that has no intact copy; start without --hold-version to give it up, or restore a backup".into()));
-        }
         let values = self.replay_after(move |store| {
             store.reload(ReloadFrom::Checkpoint)?;
             let mut values = store.losses(&left)?;

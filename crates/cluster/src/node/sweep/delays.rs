@@ -3,22 +3,10 @@
 use std::time::Duration;
 
 use super::{MAX_POLL_INTERVAL, MIN_POLL_INTERVAL};
-use crate::node::step_throttle::{MAX_STEP_TASKS, StepThrottle};
 use crate::node::{Node, NodeError};
-use crate::proto::durable::{self, command::Kind};
 use crate::read::claims;
-use corndogs_protocol::version;
 
 impl Node {
-    pub(super) async fn promote_all(&self) -> Result<(), NodeError> {
-        if self.has(version::TIMERS_BY_QUEUE) {
-            return self.run_delays_by_queue().await;
-        }
-        let step = |limit| Kind::Ripen(durable::Ripen { limit });
-        self.run_in_steps(&mut StepThrottle::foreground(MAX_STEP_TASKS), step)
-            .await
-    }
-
     /// How long the first delayed task still has to wait; none if no task is delayed.
     fn first_delay(&self) -> Result<Option<Duration>, NodeError> {
         let now = self.clock.now();
@@ -42,7 +30,7 @@ pub async fn promote_delayed(node: Node) {
                 look = wait.clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
                 continue;
             }
-            Ok(Some(_)) => node.promote_all().await,
+            Ok(Some(_)) => node.run_delays_by_queue().await,
             Err(error) => Err(error),
         };
         match ripened {

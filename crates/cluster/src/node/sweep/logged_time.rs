@@ -59,7 +59,7 @@ pub async fn persist_time(node: Node) {
         let told = match node.is_logged_time_stale() {
             Ok(false) => continue,
             // Any log entry carries the time.
-            Ok(true) => node.promote_all().await,
+            Ok(true) => node.run_delays_by_queue().await,
             Err(error) => Err(error),
         };
         if let Err(error) = told {

@@ -42,9 +42,8 @@ use crate::proto::peer::{WaitWake, wait_wake::Stage};
 use crate::queue::{Outcome, fence_key, fence_of};
 use crate::raft::Leadership;
 use crate::raft::network::wait_stream::{FollowerClaims, WakeSender};
+use crate::store::Store;
 use crate::store::rows::Task;
-use crate::store::{Store, View};
-use corndogs_protocol::version;
 
 /// How long a follower waits for the grant of a claim that it has applied.
 const GRANT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -215,9 +214,7 @@ impl Delegations {
             return None;
         };
         batch.max_tasks = batch.max_tasks.min(tasks);
-        if self.store.lock().has(version::STAGE_ORDER) {
-            batch.next.iter_mut().for_each(|next| rivals.name_in(next));
-        }
+        batch.next.iter_mut().for_each(|next| rivals.name_in(next));
         let demand = self.deliveries.stream_demand(batch);
         if demand.is_contended || !self.health.accepts_all_writes() {
             return None;

@@ -83,8 +83,7 @@ fn shared_limit_capacity(
     let limits = view.controls().limits().for_queue(queue);
     let limits = limits.filter(|limit| limit.depth() == 0 && limit.kept.queues.len() != 1);
     // Lanes are woken in name order, so sharing wakeups would give most of a rate limit to the first fair queue.
-    let is_fair = view.controls().fair_queues().contains(queue)
-        && view.has(corndogs_protocol::version::FAIR_QUEUES);
+    let is_fair = view.controls().fair_queues().contains(queue);
     let limits: Vec<_> = limits
         .filter(|limit| !is_fair || limit.kept.per_s == 0)
         .collect();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use metrics::counter;
-use tonic::{Code, Status};
+use tonic::Status;
 use uuid::Uuid;
 
 use super::peers::{ChannelPurpose, Peers, format_status, with_timeout};
@@ -164,8 +164,6 @@ impl Peers {
                 }
             }
         }
-        // A member with an earlier version will never supply a copy.
-        failures.retain(|_, status| status.code() != Code::Unimplemented);
         match failures
             .pop_first()
             .filter(|_| !lacking(wanted, copies).is_empty())

@@ -34,7 +34,7 @@ type Request = AppendEntriesRequest<TypeConfig>;
 /// What the leader knows about the callers of one follower.
 #[derive(Default)]
 pub(super) struct FollowerCallers {
-    /// From the follower's last response. Versions up to 0.6.0 never report it.
+    /// From the follower's last response.
     has_no_waiters: AtomicBool,
     /// In milliseconds on the monotonic clock.
     active_until_ms: AtomicU64,

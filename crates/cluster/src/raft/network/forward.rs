@@ -89,12 +89,10 @@ impl Peers {
             .await?;
         let answer = answer.into_inner();
         let log_id = wire::decode_log_id(answer.log_id.as_ref());
-        match answer.result {
-            Some(Answer::Index(index)) => {
-                Ok(log_id.map_or(ReadIndex::Index(index), ReadIndex::Entry))
-            }
-            Some(Answer::Refusal(why)) => Err(why),
-            None => Err("invalid response from the leader".into()),
+        match (answer.result, log_id) {
+            (Some(Answer::Index(_)), Some(log_id)) => Ok(ReadIndex(log_id)),
+            (Some(Answer::Refusal(why)), _) => Err(why),
+            _ => Err("invalid response from the leader".into()),
         }
     }
 

@@ -49,11 +49,10 @@ fn run(bytes: &[u8]) {
         }),
         2 => check_message(input.rest(), |request: peer::VoteRequest| {
             let pre_vote = request.pre_vote;
-            let own = wire::decode_vote(Some(vote())).unwrap();
-            if let Ok(asked) = wire::decode_vote_request(request, &own) {
+            if let Ok(asked) = wire::decode_vote_request(request) {
                 let again = wire::encode_vote_request(&asked, pre_vote);
                 assert_eq!(again.pre_vote, pre_vote);
-                assert_eq!(wire::decode_vote_request(again, &own).unwrap(), asked);
+                assert_eq!(wire::decode_vote_request(again).unwrap(), asked);
             }
         }),
         3 => check_message(input.rest(), |response: peer::VoteResponse| {

@@ -93,13 +93,8 @@ impl Peers {
     /// # Errors
     /// If no node responds there, or its response is malformed.
     pub async fn greet(&self, address: &str) -> Result<PeerInfo, String> {
-        self.greet_as(self.me().id(), address).await
-    }
-
-    /// Like [`Peers::greet`], but asks for the membership status of the node `from`.
-    pub(super) async fn greet_as(&self, from: u64, address: &str) -> Result<PeerInfo, String> {
         let request = peer::GreetRequest {
-            from,
+            from: self.me().id(),
             members: members_to_proto(self.configured()),
             is_probe: false,
         };
@@ -144,11 +139,8 @@ impl Peers {
         node_ids: Vec<u64>,
     ) -> Result<(), String> {
         self.call_address(address, Some(cluster_id), async |mut client| {
-            match client.readmit(peer::ReadmitRequest { node_ids }).await {
-                // Versions before 0.3.0 record no removals.
-                Err(status) if status.code() == Code::Unimplemented => Ok(()),
-                response => response.map(drop),
-            }
+            let request = peer::ReadmitRequest { node_ids };
+            client.readmit(request).await.map(drop)
         })
         .await
     }

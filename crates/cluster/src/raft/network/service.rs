@@ -27,7 +27,7 @@ use crate::proto::peer::peer_service_server::PeerService;
 use crate::proto::{cluster, durable, peer};
 use crate::raft::log_conflict::LeaderLog;
 use crate::raft::member_id::MemberId;
-use crate::raft::pending_batches::BatchFailure;
+use crate::raft::pending_batches::{BatchFailure, ReadIndex};
 use crate::raft::types::Commands;
 use crate::raft::{ChangeFailure, Raft};
 
@@ -321,7 +321,7 @@ impl PeerService for PeerServer {
         let raft = self.running_node(&request)?.raft.clone();
         let request = request.into_inner();
         let pre_vote = request.pre_vote;
-        let request = wire::decode_vote_request(request, &raft.vote()).map_err(invalid_status)?;
+        let request = wire::decode_vote_request(request).map_err(invalid_status)?;
         let answer = if pre_vote {
             raft.openraft().pre_vote(request).await
         } else {
@@ -457,7 +457,7 @@ impl PeerService for PeerServer {
         let node = self.running_node(&request)?;
         self.peers.record_call_on(sender(request.metadata()));
         let (result, log_id) = match node.host.read_index().await {
-            Ok(read) => (Answer::Index(read.index()), read.log_id()),
+            Ok(ReadIndex(id)) => (Answer::Index(id.index), Some(id)),
             Err(why) => (Answer::Refusal(why), None),
         };
         Ok(Response::new(peer::ReadIndexResponse {

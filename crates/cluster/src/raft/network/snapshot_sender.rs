@@ -180,13 +180,6 @@ impl RaftPeer {
         };
         match answer {
             Ok(answer) => Ok(answer.into_inner()),
-            // An older version reports the missing data as an error. It gets the whole file in one transfer.
-            Err(status)
-                if status.code() == Code::Unavailable
-                    && std::error::Error::source(&status).is_none() =>
-            {
-                Ok(peer::SnapshotResponse::default())
-            }
             Err(status) => {
                 self.peers
                     .record_response(self.target, &Err::<(), _>(status.clone()));

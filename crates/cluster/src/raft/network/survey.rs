@@ -7,7 +7,7 @@ use tonic::Response;
 use uuid::Uuid;
 
 use super::forward::to_change_failure;
-use super::handshake::{MembershipStatus, PeerInfo};
+use super::handshake::PeerInfo;
 use super::peers::{Peers, format_status};
 use crate::proto::cluster::change_request::Change;
 use crate::proto::{cluster, peer};
@@ -57,15 +57,11 @@ impl ClusterSurvey {
 }
 
 impl Peers {
-    /// Asks all members of a cluster for their status. `greeted` is the response of the member at `address`.
-    pub async fn survey(
-        &self,
-        cluster_id: Uuid,
-        address: &str,
-        greeted: &PeerInfo,
-    ) -> ClusterSurvey {
-        let listed = self.list_members(address, greeted).await;
-        let members = join_all(listed.into_iter().map(async |(id, (address, is_voter))| {
+    /// Asks all members of a cluster for their status. `greeted` is the response of one of them.
+    pub async fn survey(&self, cluster_id: Uuid, greeted: &PeerInfo) -> ClusterSurvey {
+        let mut listed = greeted.learners.clone();
+        listed.extend(greeted.voters.clone());
+        let members = join_all(listed.into_iter().map(async |(id, address)| {
             let status = self
                 .call_address(&address, Some(cluster_id), async |mut client| {
                     client.describe(peer::DescribeRequest {}).await
@@ -75,7 +71,7 @@ impl Peers {
             let member = SurveyedMember {
                 status: status.filter(|status| status.id == id),
                 address,
-                is_voter,
+                is_voter: greeted.voters.contains_key(&id),
             };
             (id, member)
         }));
@@ -84,29 +80,6 @@ impl Peers {
             is_confirmed: greeted.standing.is_some(),
             members: members.await.into_iter().collect(),
         }
-    }
-
-    /// Each member's address, and whether it is a voter.
-    async fn list_members(
-        &self,
-        address: &str,
-        greeted: &PeerInfo,
-    ) -> BTreeMap<u64, (String, bool)> {
-        if !greeted.voters.is_empty() {
-            let learners = greeted.learners.iter().map(|member| (member, false));
-            let voters = greeted.voters.iter().map(|member| (member, true));
-            return learners
-                .chain(voters)
-                .map(|((id, address), is_voter)| (*id, (address.clone(), is_voter)))
-                .collect();
-        }
-        // Version 0.1.0 doesn't list the members, but reports for any one id whether it is a member.
-        let members = join_all(greeted.members.iter().map(async |(id, member_address)| {
-            let standing = self.greet_as(*id, address).await.ok()?.standing;
-            let is_member = standing != Some(MembershipStatus::NoMember);
-            is_member.then(|| (*id, (member_address.clone(), true)))
-        }));
-        members.await.into_iter().flatten().collect()
     }
 
     /// Asks the leader of a surveyed cluster for a change, and waits without a timeout.

@@ -202,19 +202,13 @@ pub fn encode_vote_request(request: &VoteRequest<TypeConfig>, pre_vote: bool) ->
     }
 }
 
-/// Before version 0.3.0, a transfer's request doesn't name the leader that authorized it. That leader's term precedes
-/// the candidate's, so `own_vote` stands in for it only in that term.
 pub fn decode_vote_request(
     request: peer::VoteRequest,
-    own_vote: &Vote,
 ) -> Result<VoteRequest<TypeConfig>, MalformedMessage> {
     let last_log_id = decode_log_id(request.last_log_id.as_ref());
     let mut vote = VoteRequest::<TypeConfig>::new(decode_vote(request.vote)?, last_log_id);
-    let is_next_term = own_vote.leader_id.term.checked_add(1) == Some(vote.vote.leader_id.term);
-    vote.leadership_transfer_from = match request.transfer_from {
-        Some(from) => Some(decode_vote(Some(from))?),
-        None => (request.leadership_transfer && is_next_term).then_some(*own_vote),
-    };
+    let from = request.transfer_from.map(|from| decode_vote(Some(from)));
+    vote.leadership_transfer_from = from.transpose()?;
     Ok(vote)
 }
 
@@ -330,30 +324,9 @@ mod tests {
         let mut asked = VoteRequest::new(vote(false), Some(log_id(0)));
         asked.leadership_transfer_from = Some(vote(true));
         assert_eq!(
-            decode_vote_request(encode_vote_request(&asked, true), &vote(false)).unwrap(),
+            decode_vote_request(encode_vote_request(&asked, true)).unwrap(),
             asked
         );
-    }
-
-    #[test]
-    fn transfer_of_an_earlier_version_overrides_only_the_preceding_leader() {
-        for (term, leadership_transfer, expected) in [
-            (5, true, Some(vote(true))),
-            (4, true, None),
-            (5, false, None),
-        ] {
-            let request = peer::VoteRequest {
-                vote: Some(peer::Vote {
-                    term,
-                    node_id: 3,
-                    committed: false,
-                }),
-                leadership_transfer,
-                ..peer::VoteRequest::default()
-            };
-            let decoded = decode_vote_request(request, &vote(true)).unwrap();
-            assert_eq!(decoded.leadership_transfer_from, expected);
-        }
     }
 
     #[test]

@@ -53,7 +53,6 @@ pub async fn get_status(
         leader,
         term: group.term,
         cluster_id: cluster_id.map(|id| id.to_string()).unwrap_or_default(),
-        // A leader that runs an older version reports no changes.
         changes: changes
             .filter(|changes| !changes.is_empty())
             .unwrap_or_else(|| node.describe_membership_changes()),

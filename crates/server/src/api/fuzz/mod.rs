@@ -84,9 +84,9 @@ struct Server {
     index: u64,
 }
 
-/// Serves the requests at the newest cluster version, and at the first, which lacks the later features.
+/// Serves the requests at each cluster version that a node serves.
 fn run(bytes: &[u8]) {
-    for version in [version::NEWEST, version::FIRST] {
+    for version in version::OLDEST_SERVED..=version::NEWEST {
         serve(bytes, version);
     }
 }
@@ -116,14 +116,7 @@ fn serve(bytes: &[u8], version: u32) {
 
 impl Server {
     fn call(&mut self, method: u8, request: &[u8]) {
-        let kind = decode_command(method, request, self.index, self.store.header().version);
-        match kind {
-            // The node rejects these before they are proposed.
-            Some(Ok(Kind::SaveStep(_) | Kind::Signal(_) | Kind::Suspend(_)))
-                if !self.store.has(version::STEPS) => {}
-            Some(Ok(Kind::BeginStep(_) | Kind::SendMessage(_)))
-                if !self.store.has(version::STEP_RECOVERY) => {}
-            Some(Ok(Kind::Release(_))) if !self.store.has(version::RELEASES) => {}
+        match decode_command(method, request, self.index) {
             Some(Ok(kind)) => self.execute(kind, method),
             Some(Err(invalid)) => assert_short_error(&invalid.into()),
             None => self.call_read_only(method, request),
@@ -249,12 +242,7 @@ fn decode_then<M: Message + Default>(
 }
 
 /// The command for a mutating call; `None` for other calls, or if the bytes are not a request.
-fn decode_command(
-    method: u8,
-    request: &[u8],
-    number: u64,
-    cluster_version: u32,
-) -> Option<CheckResult<Kind>> {
+fn decode_command(method: u8, request: &[u8], number: u64) -> Option<CheckResult<Kind>> {
     let translator = test_translator();
     let new_uuid = || Uuid::from_u128(u128::from(number) << 64 | 0x7000_0000_0000_0000);
     // Uuids of a batch must differ.
@@ -280,11 +268,7 @@ fn decode_command(
         7 => decode_then(request, |r| {
             translator.submit_tasks(r, new_uuids).map(Kind::SubmitTasks)
         }),
-        8 => decode_then(request, |r| {
-            translator
-                .claim_tasks(r, cluster_version)
-                .map(Kind::ClaimTasks)
-        }),
+        8 => decode_then(request, |r| translator.claim_tasks(r).map(Kind::ClaimTasks)),
         9 => decode_then(request, |r| {
             translator
                 .complete_tasks(r, new_uuids)

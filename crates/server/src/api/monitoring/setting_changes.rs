@@ -146,7 +146,7 @@ pub async fn delete_schedule(
     schedules::delete(backend, request, context).await
 }
 
-/// Adds to the record that the command carries. There is none before cluster version 5.
+/// Adds to the record that the command carries.
 async fn record(
     backend: &Backend,
     context: &mut CommandContext,

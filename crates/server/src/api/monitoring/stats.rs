@@ -21,7 +21,6 @@ use crate::store::stats::{
     Event, Flows, Histogram, Resolution, StatsCell, Subject, SubjectKind, Window,
 };
 use crate::store::{StoreError, View};
-use crate::version;
 
 const NS_PER_S: i64 = 1_000_000_000;
 const NS_PER_MS: i64 = 1_000_000;
@@ -155,8 +154,7 @@ pub async fn get_functions(
             has_more: found.len() > limit,
             window_start: window.begin_ns(),
             window_end: window.end_ns(),
-            is_complete: view.has(version::FUNCTION_STATISTICS)
-                && view.stats().is_complete(window, SubjectKind::Function),
+            is_complete: view.stats().is_complete(window, SubjectKind::Function),
         })
     };
     backend.node.read(query).await.map_err(to_status)

@@ -1,6 +1,5 @@
 //! Status messages that explain whether a node can be restarted, and why a run is stuck.
 
-use crate::node::is_disk_almost_full;
 use crate::proto::cluster::{Node, StatusResponse};
 use crate::store::rows::Task;
 
@@ -45,7 +44,7 @@ fn impairment(node: &Node, leader: Option<&Node>) -> Option<&'static str> {
         Some("is not receiving log entries (replication is stalled)")
     } else if is_behind || leader_lists(|leader| &leader.lagging_members) {
         Some("is still catching up")
-    } else if is_disk_almost_full(node) {
+    } else if node.is_disk_almost_full() {
         Some("has an almost full disk")
     } else if !node.refuses_writes.is_empty() {
         Some("is not ready")
@@ -111,7 +110,7 @@ fn describe_quorum(status: &StatusResponse) -> String {
         (Some(0), 1.., _) => format!("{who} The cluster is available, but cannot tolerate another node failure."),
         (Some(spare), 1.., _) => format!("{who} The cluster is available and can tolerate the failure of {spare} more."),
         (Some(0), ..) if impaired.iter().any(|(node, _)| node.is_disk_stalled) => format!("Writes cannot complete: {reasons}."),
-        (Some(0), ..) if impaired.iter().any(|(node, _)| is_disk_almost_full(node)) => format!("Submits are rejected: {reasons}. Finish or purge tasks, or expand the volume."),
+        (Some(0), ..) if impaired.iter().any(|(node, _)| node.is_disk_almost_full()) => format!("Submits are rejected: {reasons}. Finish or purge tasks, or expand the volume."),
         (_, _, 1) => "The only node is reachable. Restarting it would interrupt the service.".to_owned(),
         (Some(0), ..) => "Both nodes are reachable, and both are required for a quorum: reads and writes are unavailable while either restarts.".to_owned(),
         (_, _, nodes) if impaired.is_empty() => format!("All {nodes} nodes are reachable; any one may be restarted."),
@@ -215,6 +214,7 @@ mod tests {
                 _ => "",
             }
             .to_owned(),
+            is_disk_almost_full: Some(letter == 'd'),
             lagging_members: ids_of('g').collect(),
             stalled_members: ids_of('s').collect(),
             ..Node::default()

@@ -283,21 +283,7 @@ pub async fn check(
     let request = request.schedule.unwrap_or_default();
     let name = request.name.clone();
     let parsed = parse_schedule(backend, request).await?;
-    let schedule = Some(schedule_to_proto(
-        &name,
-        parsed.clone(),
-        Outcomes::default(),
-    ));
-    let put = durable::PutSchedule {
-        name,
-        schedule: Some(parsed),
-        keeps_pause: false,
-    };
-    let command = durable::Command {
-        kind: Some(Kind::PutSchedule(put)),
-        ..Default::default()
-    };
-    backend.node.check_version(&[command]).map_err(to_status)?;
+    let schedule = Some(schedule_to_proto(&name, parsed, Outcomes::default()));
     Ok(CheckScheduleResponse { schedule })
 }
 

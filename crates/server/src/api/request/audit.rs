@@ -18,7 +18,7 @@ use crate::node::Node;
 use crate::proto::durable::{self, command::Kind};
 use crate::proto::v1alpha1::{Act, UpdateTasksRequest};
 use crate::queue::admin::audit::is_recorded;
-use crate::{background, clock, version};
+use crate::{background, clock};
 
 /// Rejections are aggregated over this interval, so that a flood of them produces only a few records.
 const REJECTION_FLUSH_NS: u64 = 5_000_000_000;
@@ -172,9 +172,7 @@ impl AuditTrail {
         let context = self.audit_context(origin, caller);
         let record = durable::AuditRecord {
             // The role alone doesn't decide: an application that declares schedules has it too.
-            is_by_operator: context.may_operate
-                && context.is_by_hand
-                && self.node.has(version::OPERATOR_SIGNALS),
+            is_by_operator: context.may_operate && context.is_by_hand,
             caller: caller.full_name().unwrap_or_default(),
             address: client_address(origin),
             call: call.to_owned(),
@@ -254,16 +252,13 @@ impl PendingRecord {
         named.unwrap_or_default()
     }
 
-    /// The record that the call's commands write together with their changes, or `None` before cluster version 5.
-    /// Retries with the same idempotency key share one record.
+    /// The record that the call's commands write together with their changes. Retries with the same idempotency
+    /// key share one record.
     pub fn command_record(
         &mut self,
         key: Option<&durable::RequestKey>,
     ) -> Option<Box<durable::AuditRecord>> {
-        let record = self
-            .record
-            .as_mut()
-            .filter(|_| self.node.has(version::ATOMIC_AUDIT_RECORDS))?;
+        let record = self.record.as_mut()?;
         record.call_id =
             key.map_or_else(|| clock::random_uuid().to_string(), |key| key.key.clone());
         Some(Box::new(durable::AuditRecord {

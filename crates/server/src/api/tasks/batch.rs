@@ -12,7 +12,6 @@ use crate::api::request::command_context;
 use crate::api::wire::reason::reason_of;
 use crate::api::wire::status::{to_status, unexpected_outcome};
 use crate::proto::{durable, v1alpha1 as api};
-use crate::queue::base::response_size;
 use crate::queue::rules::transition;
 use crate::queue::{Completion, Outcome, Rejection, TaskRow};
 
@@ -31,24 +30,20 @@ impl Translator {
         Ok(durable::SubmitTasks { tasks })
     }
 
-    /// Translates a batch claim for the given cluster version.
+    /// Translates a batch claim.
     ///
     /// # Errors
     /// If a field is invalid; the error names the field, as in `next.queue`.
     pub fn claim_tasks(
         &self,
         request: api::GetNextTasksRequest,
-        cluster_version: u32,
     ) -> CheckResult<durable::ClaimTasks> {
         validate::batch("max_tasks", request.max_tasks)?;
-        let max_tasks = request.max_tasks.unsigned_abs();
-        let uncounted_bytes =
-            u64::from(max_tasks) * response_size::uncounted_bytes(cluster_version);
         let next = self.claim(request.next.unwrap_or_default());
         Ok(durable::ClaimTasks {
             next: Some(next.map_err(|invalid| invalid.nested_in("next"))?),
-            max_tasks,
-            max_bytes: CLIENT_MAX_MESSAGE_BYTES as u64 - MAX_CAPABILITY_BYTES - uncounted_bytes,
+            max_tasks: request.max_tasks.unsigned_abs(),
+            max_bytes: CLIENT_MAX_MESSAGE_BYTES as u64 - MAX_CAPABILITY_BYTES,
             ..Default::default()
         })
     }

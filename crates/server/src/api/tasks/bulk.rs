@@ -18,7 +18,6 @@ use crate::proto::durable::{self, Number, SkipReason, bulk::Act};
 use crate::proto::v1alpha1 as api;
 use crate::queue::Outcome;
 use crate::read::list::Scope;
-use crate::version;
 
 /// The result of a bulk operation.
 struct BulkResult {
@@ -61,10 +60,9 @@ pub async fn cancel_tasks(
     request: api::CancelTasksRequest,
     terms: CommandContext,
 ) -> Result<(api::CancelTasksResponse, i64), Status> {
-    let has_notices = !request.skip_notices && backend.node.has(version::BULK_NOTICES);
     let act = Act::Cancel(durable::CancelAll {
         force: request.force,
-        notices: has_notices.then(durable::Notices::default),
+        notices: (!request.skip_notices).then(durable::Notices::default),
     });
     run(backend, "CancelTasks", request.target, act, terms).await
 }

@@ -10,7 +10,6 @@ use crate::proto::durable::{Cancel, Effects, WriteRecords, command::Kind};
 use crate::queue::rules::notices;
 use crate::store::View;
 use crate::store::rows::Task;
-use crate::version;
 
 /// Adds the notice to a cancellation, unless the task's own worker cancels it. A lack of space drops only the notice.
 pub(super) async fn attach(
@@ -24,7 +23,7 @@ pub(super) async fn attach(
         .as_ref()
         .filter(|target| target.attempt == 0 || !context.operator.is_empty())
         .and_then(|target| Uuid::from_slice(&target.uuid).ok());
-    let Some(uuid) = uuid.filter(|_| node.has(version::ATTEMPT_EFFECTS)) else {
+    let Some(uuid) = uuid else {
         return Ok(Kind::Cancel(cancel));
     };
     let find = |view: &dyn View| view.live(uuid);

@@ -3,33 +3,34 @@
 use crate::node::Node;
 use crate::proto::durable::Claim;
 use crate::store::View;
-use crate::version::{self, Gate};
+use crate::version;
 
 /// The space that a claim's response reserves for the list.
 pub const MAX_CAPABILITY_BYTES: u64 = 256;
 
-const GATED: [(&str, Gate); 15] = [
-    ("further_tasks", version::FURTHER_TASKS),
-    ("steps", version::STEPS),
-    ("release", version::RELEASES),
-    ("retry_fallback", version::RETRY_FALLBACKS),
-    ("queue_weights", version::QUEUE_WEIGHTS),
-    ("step_recovery", version::STEP_RECOVERY),
-    ("handler_reports", version::HANDLER_REPORTS),
-    ("finish_attempt", version::ATTEMPT_EFFECTS),
-    ("strict_order", version::STRICT_ORDER),
-    ("step_order", version::STEP_ORDER),
-    ("abandoned_handlers", version::KEYLESS_HOLDS),
-    ("strict_cancel", version::STRICT_CANCEL),
-    ("claim_next", version::CLAIM_NEXT),
-    ("stages", version::STAGES),
-    ("overruns", version::OVERRUNS),
+/// What every worker can use.
+const CONSTANT: [&str; 16] = [
+    "reasons",
+    "further_tasks",
+    "steps",
+    "release",
+    "retry_fallback",
+    "queue_weights",
+    "step_recovery",
+    "handler_reports",
+    "finish_attempt",
+    "strict_order",
+    "step_order",
+    "abandoned_handlers",
+    "strict_cancel",
+    "claim_next",
+    "stages",
+    "overruns",
 ];
 
 /// The facts that determine a worker's capabilities.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Capabilities {
-    version: u32,
     has_ordered_queue: bool,
 }
 
@@ -42,7 +43,6 @@ impl Capabilities {
                 control.is_some_and(|control| !control.settings.order_by.is_empty())
             };
             Ok(Self {
-                version: view.header().version,
                 has_ordered_queue: queues.any(is_ordered),
             })
         };
@@ -50,16 +50,9 @@ impl Capabilities {
         node.read_local(read).unwrap_or_default()
     }
 
-    pub fn has(self, gate: Gate) -> bool {
-        gate.is_in(self.version)
-    }
-
     pub fn names(self) -> Vec<String> {
-        let gated = GATED
-            .into_iter()
-            .filter_map(|(name, gate)| self.has(gate).then_some(name));
         let ordered = self.has_ordered_queue.then_some("ordered_queues");
-        let names = ["reasons"].into_iter().chain(gated).chain(ordered);
+        let names = CONSTANT.into_iter().chain(ordered);
         names.map(str::to_owned).collect()
     }
 }
@@ -70,14 +63,9 @@ pub fn queues_of(claim: &Claim) -> impl Iterator<Item = &String> {
     queues.filter(|queue| !queue.is_empty())
 }
 
-/// The conditions of a filter that earlier servers ignore, and that the whole cluster applies.
+/// The conditions of a filter that the whole cluster applies.
 pub fn of_filters(node: &Node) -> Vec<String> {
-    let conditions = [
-        ("task_statuses", node.has(version::TASK_STATUSES)),
-        ("argument_search", true),
-        ("stages", node.has(version::STAGES)),
-        ("strict_bulk", node.has(version::STRICT_BULK)),
-    ];
-    let applied = conditions.into_iter().filter(|(_, is_applied)| *is_applied);
-    applied.map(|(name, _)| name.to_owned()).collect()
+    let strict = node.has(version::STRICT_BULK).then_some("strict_bulk");
+    let names = ["task_statuses", "argument_search", "stages"].into_iter();
+    names.chain(strict).map(str::to_owned).collect()
 }

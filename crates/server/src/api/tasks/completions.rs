@@ -32,7 +32,7 @@ pub async fn complete(
     let next = ClaimNext::new(backend, &origin);
     let work = pin!(async {
         let pass = call.authorize(&origin, &request).await?;
-        // The key's digest must not cover the claim, because a retry may go to an earlier server, which drops it.
+        // The key's digest doesn't cover the claim, so that a retry may omit it.
         let claim = request.claim_next.take();
         let terms = call.command_context(&origin, &pass, &request)?;
         let terms = attribute_to_caller(backend, terms, &origin, &pass, request.attempt > 0);

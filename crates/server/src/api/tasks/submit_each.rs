@@ -75,14 +75,11 @@ async fn to_command(
         ..CommandContext::default()
     };
     let mut kind = Kind::Submit(backend.translator.submit(task, backend.uuid_generator())?);
-    let command = Command {
+    Ok(Command {
         key: context.bind(&mut kind),
         kind: Some(kind),
         audit_record: None,
-    };
-    let version_check = backend.node.check_version(std::slice::from_ref(&command));
-    version_check.map_err(to_status)?;
-    Ok(command)
+    })
 }
 
 /// Proposes the commands together, and returns a response for each.

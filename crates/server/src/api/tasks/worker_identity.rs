@@ -45,7 +45,7 @@ pub fn has_automatic_prefetch(origin: &CallOrigin) -> bool {
     header(origin, "corndogs-prefetch") == "auto" && reporting_slots(origin) > 0
 }
 
-/// Copies what a worker reports into its claim. Earlier servers would reject fields instead of these headers.
+/// Copies what a worker reports into its claim.
 pub fn declare_reports(origin: &CallOrigin, claim: &mut Claim) {
     claim.reporting_slots = reporting_slots(origin);
     claim.confirms_late_tasks = header(origin, "corndogs-confirms") == "late";

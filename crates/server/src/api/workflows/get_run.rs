@@ -28,7 +28,6 @@ use crate::read::queue_stats::count_suspended;
 use crate::store::rows::{DEAD, Direction, Task, TaskList};
 use crate::store::run_counts::{RunCounts, unfinished_in};
 use crate::store::{StoreError, StoreState, View};
-use crate::version;
 
 /// The maximum number of pending tasks in a response, and the number compared to find the oldest.
 const MAX_PENDING_TASKS: usize = 10;
@@ -82,7 +81,7 @@ pub async fn get(
         false => list_runs::read_stuck_reason(backend, run, &may_see).await?,
     };
     let goes_on = |line: &api::RunLine| line.state != DEAD || line.in_flight > 0;
-    // Of the tasks submitted before the cluster reached this version, only the live ones are known.
+    // Of the tasks submitted before cluster version 4, only the live ones are known.
     let or_since = |time: i64| match time {
         0 => waits_for.iter().map(|task| task.since).min().unwrap_or(0),
         time => time,
@@ -162,13 +161,13 @@ async fn read_visible_run(
     let may_see = |queue: &str| sees_all || caller.has_role(INSPECT, RoleScope::Queue(queue));
     let look = |view: &dyn View| {
         let lines = visible_lanes(view, run, &may_see)?;
-        Ok((runs::get(view, run)?, lines, view.header().version))
+        Ok((runs::get(view, run)?, lines))
     };
-    let (known, lines, version) = node.read_local(look).map_err(to_status)?;
+    let (known, lines) = node.read_local(look).map_err(to_status)?;
     let Some(known) = known else {
         return Ok(None);
     };
-    if !version::RUN_SCOPES.is_in(version) || (sees_all && known.marks.is_empty()) {
+    if sees_all && known.marks.is_empty() {
         return Ok(Some(VisibleRun::uniform(known, lines)));
     }
     let mut queues: BTreeSet<String> = lines.iter().map(|line| line.queue.clone()).collect();
@@ -186,7 +185,7 @@ async fn read_visible_run(
         }
         tokio::task::yield_now().await;
     }
-    // For a run that finished before the cluster reached this version, only the queue of its last task is known.
+    // For a run that finished before cluster version 4, only the queue of its last task is known.
     let is_older = after.is_empty() && !sees_all;
     if is_older
         && node

@@ -11,7 +11,6 @@ use uuid::Uuid;
 use super::discovery::Discovery;
 use super::reason_logger::ReasonLogger;
 use crate::config::Config;
-use crate::node::can_finish_tasks;
 use crate::proto::cluster::change_request::Change;
 use crate::proto::cluster::{Member, Replace};
 use crate::raft::member_id::MemberId;
@@ -76,7 +75,7 @@ async fn attempt(
     reasons: &mut ReasonLogger,
 ) -> Result<bool, String> {
     let (me, own_cluster) = (peers.me(), peers.cluster_id());
-    let Some((cluster_id, address, greeted)) = find_cluster(peers, own_cluster).await? else {
+    let Some((cluster_id, greeted)) = find_cluster(peers, own_cluster).await? else {
         return Ok(false);
     };
     let Some(standing) = greeted.standing else {
@@ -87,7 +86,7 @@ async fn attempt(
         // An empty node keeps watching, because an operator may change the members meanwhile.
         return Ok(own_cluster.is_some());
     }
-    let survey = outsider.survey(cluster_id, &address, &greeted).await;
+    let survey = outsider.survey(cluster_id, &greeted).await;
     let id = me.id();
     let address = peers.configured().get(&id).cloned().unwrap_or_default();
     let member = Member { id, address };
@@ -110,23 +109,17 @@ async fn attempt(
     }
 }
 
-/// A node of the cluster to join, whose leader responds: the cluster's id, and the node's address and response.
+/// A node of the cluster to join, whose leader responds: the cluster's id, and the node's response.
 async fn find_cluster(
     peers: &Peers,
     own_cluster: Option<Uuid>,
-) -> Result<Option<(Uuid, String, PeerInfo)>, String> {
+) -> Result<Option<(Uuid, PeerInfo)>, String> {
     let discovery = Discovery::run(peers).await;
     let serving = discovery
         .running()
         .filter(|(.., peer)| peer.standing.is_some());
     let mut found: Vec<_> = serving
-        .filter_map(|(id, cluster_id, peer)| {
-            Some((
-                cluster_id,
-                peers.configured().get(&id)?.clone(),
-                peer.clone(),
-            ))
-        })
+        .map(|(_, cluster_id, peer)| (cluster_id, peer.clone()))
         .collect();
     let Some(&(first, ..)) = found.first() else {
         return Ok(None);
@@ -180,7 +173,7 @@ fn check_replacement(survey: &ClusterSurvey, id: u64, policy: JoinPolicy) -> Res
         let problem = match &member.status {
             None => "is unreachable or empty",
             // A backlog fills all disks alike, and is no sign of a common failure.
-            Some(status) if !can_finish_tasks(status) => "is not ready",
+            Some(status) if !status.can_finish_tasks() => "is not ready",
             Some(_) if !member.is_voting() || leader.lagging_members.contains(other) => {
                 "is still catching up"
             }
@@ -215,12 +208,7 @@ mod tests {
                     'n' => "learner".into(),
                     _ => "follower".into(),
                 },
-                refuses_writes: match letter {
-                    'r' => "full",
-                    'd' => "full; writes that finish tasks are accepted",
-                    _ => "",
-                }
-                .into(),
+                can_finish_tasks: Some(letter != 'r'),
                 lagging_members: nodes()
                     .filter(|node| node.1 == 'b')
                     .map(|node| node.0)

@@ -152,16 +152,16 @@ impl Reconciler<'_> {
     /// Surveys the cluster, whose members a leader has confirmed.
     async fn survey(&self, peers: &Peers) -> Result<ClusterSurvey, Obstacle> {
         let responses = self.greet_all(peers).await;
-        let running = responses.iter().filter_map(|(address, greeted)| {
+        let running = responses.values().filter_map(|greeted| {
             let greeted = greeted
                 .as_ref()
                 .ok()
                 .filter(|greeted| greeted.founded && greeted.restore.superseded_by.is_empty())?;
-            Some((greeted.cluster_id?, address, greeted))
+            Some((greeted.cluster_id?, greeted))
         });
         let (confirmed, unconfirmed): (Vec<_>, Vec<_>) =
             running.partition(|(.., greeted)| greeted.standing.is_some());
-        if let Some((cluster_id, address, greeted)) = confirmed.first() {
+        if let Some((cluster_id, greeted)) = confirmed.first() {
             if confirmed.iter().any(|(other, ..)| other != cluster_id) {
                 let why = "the nodes belong to two clusters; start those of the unwanted one with empty data directories";
                 // Before a change, the change itself may be the repair.
@@ -170,9 +170,9 @@ impl Reconciler<'_> {
                     false => self.unavailable(why.to_owned()),
                 });
             }
-            return Ok(peers.survey(*cluster_id, address, greeted).await);
+            return Ok(peers.survey(*cluster_id, greeted).await);
         }
-        let Some((cluster_id, address, greeted)) = unconfirmed.first() else {
+        let Some((cluster_id, greeted)) = unconfirmed.first() else {
             let first_error = responses
                 .values()
                 .find_map(|greeted| greeted.as_ref().err());
@@ -182,7 +182,7 @@ impl Reconciler<'_> {
         let why = "the cluster has no leader".to_owned();
         // Before a change that keeps the listed members, the change itself may be the repair.
         if self.options.await_cluster || self.options.previous.is_none() {
-            let leaving = self.leaving(&peers.survey(*cluster_id, address, greeted).await);
+            let leaving = self.leaving(&peers.survey(*cluster_id, greeted).await);
             if !leaving.is_empty() {
                 return Err(blocked_removal(&leaving, &why));
             }

@@ -17,11 +17,7 @@ pub async fn claim_batch(
 ) -> Result<Response<GetNextTasksResponse>, Status> {
     let next = request.get_ref().next.as_ref();
     let wait_ms = next.map_or(0, |next| next.wait_ms);
-    let read = |request| {
-        let version = backend.node.version();
-        let claim = backend.translator.claim_tasks(request, version)?;
-        Ok(Kind::ClaimTasks(claim))
-    };
+    let read = |request| Ok(Kind::ClaimTasks(backend.translator.claim_tasks(request)?));
     let claimed = run_claim(
         backend,
         call,

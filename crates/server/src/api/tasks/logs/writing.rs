@@ -12,13 +12,11 @@ use crate::api::convert::validate::{self, CheckResult};
 use crate::api::request::authorization::WORK;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
-use crate::node::NodeError;
 use crate::proto::durable::{LogPage, WriteRecords, command::Kind};
 use crate::proto::v1alpha1::{TaskLogWrite, WriteTaskLogsRequest, WriteTaskLogsResponse};
 use crate::queue::base::lookup;
 use crate::read::task_logs;
 use crate::store::{StoreError, View};
-use crate::version;
 
 /// The maximum size of the text in one request.
 const MAX_REQUEST_TEXT_BYTES: usize = 1 << 20;
@@ -43,11 +41,7 @@ pub async fn write(
     let mut has_conflict = merge_plain_writes(&mut writes);
     let node = &backend.node;
     // A node that lags behind may not know the task's attempt yet.
-    let is_supported = node.read(|view| Ok(view.has(version::TASK_LOGS))).await;
-    if !is_supported.map_err(to_status)? {
-        let why = "task logs require cluster version 9; finish the upgrade of all nodes and retry";
-        return Err(to_status(NodeError::TooEarly(why.into())));
-    }
+    node.read(|_| Ok(())).await.map_err(to_status)?;
     let (mut by_namespace, mut dropped) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
     for (index, write) in (0..).zip(writes) {
         let planned = node.read_local(|view| plan(view, &write, &caller, node.log_retention_s()));

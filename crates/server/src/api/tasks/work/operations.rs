@@ -23,7 +23,7 @@ use crate::api::wire::status::{InvalidField, to_status, unexpected_outcome};
 use crate::node::Node;
 use crate::node::NodeError;
 use crate::proto::durable::{
-    Command, Extend, HandlerReport, Release, RequestKey, Target, Update, command::Kind,
+    Command, Extend, HandlerReport, Release, RequestKey, Target, command::Kind,
 };
 use crate::proto::v1alpha1::{WorkAct, WorkAnswer, work_act::Act};
 use crate::queue::{Outcome, TaskRow};
@@ -259,22 +259,6 @@ pub fn revoke_command(task: &Task) -> Command {
         release.only_if_reserved = true;
     }
     command
-}
-
-/// Like [`release_command`], for cluster versions without releases.
-pub fn release_by_update_command(task: &Task) -> Command {
-    let update = Update {
-        target: Some(lease_target(task)),
-        new_state: task.auto_target_state.to_string(),
-        auto_target_state: task.current_state.to_string(),
-        priority: task.priority,
-        ..Default::default()
-    };
-    Command {
-        key: None,
-        kind: Some(Kind::Update(update)),
-        audit_record: None,
-    }
 }
 
 /// The task whose lease a command may end.

@@ -21,7 +21,6 @@ use crate::queue::rules::time_limit;
 use crate::store::View;
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{HandlerStage, Task};
-use crate::version;
 
 /// How often the lease of a task that waits for credit is extended within its duration.
 const EXTENSIONS_PER_LEASE: u32 = 4;
@@ -70,15 +69,6 @@ impl WorkerStream {
                     }
                     if let Some(answer) = self.handle_progress(&act, &mut command) {
                         self.answers.push(answer);
-                        continue;
-                    }
-                    // Checked here, so that the other operations of the batch still succeed.
-                    if let Err(error) = self
-                        .backend
-                        .node
-                        .check_version(std::slice::from_ref(&command))
-                    {
-                        self.answers.push(act.to_error_response(&error));
                         continue;
                     }
                     if let Some(error) = self.backend.node.space_rejection(&command) {
@@ -148,9 +138,6 @@ impl WorkerStream {
 
     /// Keeps a draining worker's tasks from becoming suspects if its supervisor kills it.
     pub(super) fn report_stopping(&mut self) {
-        if !self.backend.node.has(version::CRASH_COUNTS) {
-            return;
-        }
         let report = HandlerReport {
             is_stopping: true,
             ..HandlerReport::default()
@@ -286,11 +273,9 @@ impl WorkerStream {
     pub(super) fn release_unwanted(&mut self) {
         let unwanted = self.leases.take_unwanted();
         if !unwanted.is_empty() {
-            let release = match self.backend.node.has(version::RELEASES) {
-                true => operations::release_command,
-                false => operations::release_by_update_command,
-            };
-            let returned = unwanted.iter().map(|task| release(task));
+            let returned = unwanted
+                .iter()
+                .map(|task| operations::release_command(task));
             self.propose(Vec::new(), &returned.collect::<Vec<_>>());
         }
     }

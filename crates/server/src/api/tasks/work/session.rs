@@ -17,7 +17,6 @@ use crate::proto::v1alpha1::WorkLease;
 use crate::store::lease_events::LeaseFeed;
 use crate::store::reserved::SEPARATOR;
 use crate::store::rows::{HandlerStage, Name, Task};
-use crate::version;
 
 /// The number of lookups after which the stream yields to other work on this thread.
 const LOOKUPS_PER_YIELD: usize = 1000;
@@ -26,11 +25,8 @@ const LOOKUPS_PER_YIELD: usize = 1000;
 /// unscoped name.
 pub fn scoped_name(backend: &Backend, caller: &Caller, session: String) -> Result<String, Status> {
     let may_work = |task: &Arc<Task>| caller.has_role(WORK, RoleScope::Queue(&task.queue));
-    let is_shared = !backend.node.has(version::CALLER_SCOPES) || {
-        let held = backend.node.leases_of(&Name::from(session.as_str()));
-        held.map_err(to_status)?.iter().any(may_work)
-    };
-    Ok(match is_shared {
+    let held = backend.node.leases_of(&Name::from(session.as_str()));
+    Ok(match held.map_err(to_status)?.iter().any(may_work) {
         true => session,
         false => format!("{}{SEPARATOR}{session}", caller.name().unwrap_or_default()),
     })

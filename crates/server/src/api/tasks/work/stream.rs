@@ -43,7 +43,6 @@ use crate::queue::rules::prefetch::function_id;
 use crate::queue::{Outcome, TaskRow};
 use crate::store::lease_events::{LeaseEvent, LeaseFeed};
 use crate::store::rows::Task;
-use crate::version;
 
 /// The maximum number of operations that a stream adds to one log entry.
 pub(super) const MAX_OPERATIONS_PER_BATCH: usize = 1000;
@@ -171,8 +170,7 @@ impl WorkerStream {
         let id = clock::random_u64();
         let (mut leases, news) =
             session::resume(&backend, &known.caller, (session, id), &held).await?;
-        leases.accepts_overdraft = worker_identity::has_automatic_prefetch(&origin)
-            && backend.node.has(version::AUTOMATIC_PREFETCH);
+        leases.accepts_overdraft = worker_identity::has_automatic_prefetch(&origin);
         let mut stream = Self {
             registration: claim
                 .as_ref()
@@ -575,8 +573,7 @@ impl WorkerStream {
     fn announce_capabilities(&mut self, response: &mut WorkResponse) {
         let queues = self.claim.iter().flat_map(queues_of);
         let current = Capabilities::read(&self.backend.node, queues);
-        response.takes_further_tasks =
-            !response.tasks.is_empty() && current.has(version::FURTHER_TASKS);
+        response.takes_further_tasks = !response.tasks.is_empty();
         if self.announced.replace(current) != Some(current) {
             response.capabilities = current.names();
         }

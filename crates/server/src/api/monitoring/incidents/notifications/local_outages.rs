@@ -16,11 +16,11 @@ use super::node_problems::{Kind, NodeFiles};
 use super::{delivery, recorder};
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
+use crate::blocking;
 use crate::diagnostics::incident_log::notices::{Event, Notice};
 use crate::diagnostics::incident_log::{Entry, IncidentLog, MINUTE_NS, message};
 use crate::proto::durable::{NoticeState, StoredIncident};
 use crate::proto::v1alpha1::{Incident, Task};
-use crate::{blocking, version};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a problem must last, which is longer than an election, and the interval between attempts to report it.
@@ -169,10 +169,6 @@ impl Watcher {
     async fn store(&mut self, until_ns: i64) -> Result<(), Status> {
         let node = &self.backend.node;
         if self.unstored.is_none() && (until_ns == 0 || !self.may_be_stored) {
-            return Ok(());
-        }
-        if !version::INCIDENTS.is_in(node.version()) {
-            self.unstored.take_if(|_| until_ns != 0);
             return Ok(());
         }
         let (key, now_ns) = (

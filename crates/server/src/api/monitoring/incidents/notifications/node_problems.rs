@@ -6,7 +6,6 @@ use corndogs_net::tls::ServerTls;
 
 use crate::api::request::backend::Backend;
 use crate::node::health::Health;
-use crate::node::is_disk_almost_full;
 use crate::proto::{cluster, rfc3339};
 
 /// A node's certificates by their audience, and the directory of its state.
@@ -85,7 +84,7 @@ impl Kind {
                             && !peer.refuses_writes.is_empty()
                             && !peer.is_disk_stalled
                     }
-                    Self::Disk => is_disk_almost_full(peer),
+                    Self::Disk => peer.is_disk_almost_full(),
                     Self::Certificate | Self::Config | Self::Issuer => false,
                 }
         })

@@ -17,7 +17,6 @@ use crate::diagnostics::incident_log::{
 use crate::node::Node;
 use crate::proto::durable::{Submit, command::Kind};
 use crate::proto::v1alpha1::Incident;
-use crate::version;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const ROUND_INTERVAL_NS: i64 = MINUTE_NS / 6;
@@ -31,9 +30,7 @@ pub async fn run(backend: Arc<Backend>) {
         if !node.is_ready_leader() {
             // A new leader waits for one interval, in which workers reconnect.
             last_ns = None;
-        } else if now_ns - *last_ns.get_or_insert(now_ns) >= ROUND_INTERVAL_NS
-            && version::INCIDENTS.is_in(node.version())
-        {
+        } else if now_ns - *last_ns.get_or_insert(now_ns) >= ROUND_INTERVAL_NS {
             last_ns = Some(now_ns);
             let result = round(&backend, &caller).await;
             metrics::counter!("corndogs_incident_checks_total").increment(result.is_ok().into());
