@@ -10,18 +10,19 @@
 //! for `window` seconds (600). `request` distinguishes requests with the same key, and defaults to the command's name.
 //! `forecast` applies the open entry, and prints how many tasks were predicted and how many claims then succeed in each lane.
 //!
-//! A script starts at cluster version 1, and [`newest`] runs it again at the newest one. `UPDATE_GOLDENFILES=1` rewrites the outputs.
+//! Scripts run at the newest cluster version, and `UPDATE_GOLDENFILES=1` rewrites their outputs. [`replay`] tests the released versions.
 
 pub(super) mod args;
 mod forecast;
 pub(super) mod limits;
-mod newest;
 pub(super) mod output;
 pub(super) mod queries;
+mod replay;
 mod steps;
 
 use std::error::Error;
 use std::fmt::Write as _;
+use std::path::Path;
 
 use goldenscript::{ArgumentConsumer, Context, Runner};
 
@@ -39,6 +40,7 @@ use crate::read::queue_stats;
 use crate::store::rows::{Position, Task};
 use crate::store::stats::{Resolution, SubjectKind as Whose, Window};
 use crate::store::{MemoryStore, View, reserved};
+use crate::version;
 use args::{
     read_backoff, read_claim, read_deadline, read_key, read_number, read_payload, read_queues,
     read_settings, read_submit, read_time, read_uuids,
@@ -58,7 +60,8 @@ macro_rules! scripts {
 
         $(#[test]
         fn $name() {
-            newest::check(stringify!($name)).unwrap();
+            let mut script = Script::at_version(version::NEWEST).unwrap();
+            goldenscript::run(&mut script, Path::new(TESTDATA).join(stringify!($name))).unwrap();
         })+
     };
 }
@@ -142,7 +145,6 @@ scripts!(
     limits_resumed,
     limits_tasks,
     limits_units,
-    limits_versions,
     next_task,
     not_before,
     order,
@@ -175,7 +177,6 @@ scripts!(
     runs_shared,
     retries,
     return_states,
-    return_states_stored,
     retry_default_cap,
     retry_fallback,
     retry_timestamps,
@@ -223,6 +224,17 @@ scripts!(
     unique_outdated,
     update,
 );
+
+#[test]
+fn every_file_in_testdata_belongs_to_a_test() {
+    for entry in std::fs::read_dir(TESTDATA).unwrap() {
+        let name = entry.unwrap().file_name();
+        assert!(
+            SCRIPTS.iter().any(|script| name == *script),
+            "no test uses {name:?}; add the script to `scripts!`, or delete the file"
+        );
+    }
+}
 
 #[derive(Default)]
 struct Script {
@@ -278,7 +290,7 @@ impl Runner for Script {
             },
         };
         args.reject_next()?;
-        Ok(output)
+        Ok(output.replace(reserved::SEPARATOR, "\\x1f"))
     }
 
     fn end_script(&mut self) -> Result<()> {
@@ -288,6 +300,16 @@ impl Runner for Script {
 }
 
 impl Script {
+    fn at_version(version: u32) -> Result<Self> {
+        let mut script = Self::default();
+        let raise = durable::RaiseVersion {
+            version,
+            ..durable::RaiseVersion::default()
+        };
+        script.propose(Kind::RaiseVersion(raise), None)?;
+        Ok(script)
+    }
+
     /// Adds a command to the open batch or entry, or applies it.
     fn propose(&mut self, kind: Kind, key: Option<durable::RequestKey>) -> Result<String> {
         if let Some(items) = &mut self.batch {
