@@ -144,7 +144,6 @@ fn parse_words(typed: &[OsString]) -> Result<Command, clap::Error> {
     }
     let matches = command.try_get_matches_from_mut(&words).or_else(|error| {
         let corrected = mistakes::correct(&error, &command, &words);
-        let corrected = corrected.or_else(|| mistakes::as_run_search(&error, typed, &words));
         let retried = corrected.and_then(|words| command.try_get_matches_from_mut(words).ok());
         retried.ok_or_else(|| {
             argv::invalid_number_error(&error)

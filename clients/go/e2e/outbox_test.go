@@ -26,7 +26,7 @@ func relayed(t *testing.T) (*corndogs.Client, func(corndogs.Row)) {
 	client := must(corndogs.OpenWith(config))(t)
 	t.Cleanup(func() { client.Close() })
 	return client, func(row corndogs.Row) {
-		command := exec.CommandContext(t.Context(), cmp.Or(os.Getenv("CORNDOGS_BIN"), "corndogs"), "submit-tasks")
+		command := exec.CommandContext(t.Context(), cmp.Or(os.Getenv("CORNDOGS_BIN"), "corndogs"), "task", "submit-many")
 		command.Env = []string{"CORNDOGS_ADDRESS=" + address}
 		command.Stdin = strings.NewReader(`{"uuid":"` + row.UUID + `",` + row.Task[1:])
 		if said, err := command.CombinedOutput(); err != nil {

@@ -35,7 +35,7 @@ def make():
 
 def say(corndogs, task, answer):
     """As a person does."""
-    command = [BINARY, "complete-task", task.uuid, "--result", answer]
+    command = [BINARY, "task", "complete", task.uuid, "--result", answer]
     subprocess.run(command, env=environment(CORNDOGS_ADDRESS=corndogs.address), check=True, stdout=subprocess.DEVNULL)
 
 

@@ -196,6 +196,6 @@ def test_a_step_waits_until_somebody_allows_it(example, cluster):
     asking = example("ask", "order the bigger server", stdout=subprocess.PIPE)
     question = re.search(r"task complete (\S+)", asking.stdout.readline())[1]
     corndogs = os.environ.get("CORNDOGS_BIN", str(ROOT / "target" / "debug" / "corndogs"))
-    answer = [corndogs, "complete-task", question, "--result", '"yes"', "--address", cluster.addresses[0]]
+    answer = [corndogs, "task", "complete", question, "--result", '"yes"', "--address", cluster.addresses[0]]
     subprocess.run(answer, check=True, stdout=subprocess.DEVNULL)
     assert asking.communicate(timeout=PATIENCE)[0] == "done: order the bigger server\n"

@@ -41,7 +41,7 @@ EVERYTHING = Submit(
 def relay(row, server):
     line = json.dumps({**json.loads(row.task), "uuid": row.uuid})
     variables = environment(CORNDOGS_ADDRESS=server.address)
-    subprocess.run([BINARY, "submit-tasks"], input=line, text=True, env=variables, check=True, timeout=PATIENCE)
+    subprocess.run([BINARY, "task", "submit-many"], input=line, text=True, env=variables, check=True, timeout=PATIENCE)
 
 
 def shop():

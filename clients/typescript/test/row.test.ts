@@ -15,7 +15,7 @@ const greet = defineTask<{ name: string }, string>("greet", { keepResult: true }
 function relay({ uuid, task }: Row): void {
   const input = JSON.stringify({ ...JSON.parse(task), uuid });
   const env = { PATH: process.env.PATH, CORNDOGS_ADDRESS: server.address };
-  execFileSync(process.env.CORNDOGS_BIN || "corndogs", ["submit-tasks"], { input, env, timeout: PATIENCE_MS });
+  execFileSync(process.env.CORNDOGS_BIN || "corndogs", ["task", "submit-many"], { input, env, timeout: PATIENCE_MS });
 }
 
 /** All that the server has of a task, but for what no two tasks share. */

@@ -10,7 +10,7 @@ use corndogs_console::CommandError;
 #[derive(Debug, Args)]
 pub struct ConfirmationFlag {
     /// Do not ask for confirmation.
-    // Released spellings add this flag, so it may occur twice.
+    // `cancel-run` adds this flag, so it may occur twice.
     #[arg(short, long, overrides_with = "yes")]
     pub yes: bool,
 }

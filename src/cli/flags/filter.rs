@@ -35,7 +35,7 @@ pub struct FilterFlags {
     /// Tasks in this custom state. For `task list` and --all, a name that is not in use may also be a status.
     #[arg(long, value_name = "STATE")]
     state: Option<String>,
-    /// The released spelling of --state, which always takes the name literally.
+    /// Like --state, but the name is never a status.
     #[arg(long, value_name = "STATE", hide = true, conflicts_with = "state")]
     current_state: Option<String>,
     /// Tasks with this cause, as printed by `corndogs dead causes`, or with an error like this one.

@@ -43,7 +43,7 @@ pub fn describe_if_large(queue: &str, bytes: &BytesByKind) -> Option<String> {
     Some(format!("{} {summary}", escape_name(queue)))
 }
 
-/// A cell of the column `size`. It is empty except on a terminal, because released scripts count the columns.
+/// A cell of the column `size`. It is empty except on a terminal, because the space in a size would split it into two columns.
 pub fn cell(bytes: &BytesByKind) -> String {
     match is_terminal() && !bytes.is_empty() {
         true => format_bytes(total(bytes)),

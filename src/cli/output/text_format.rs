@@ -120,7 +120,7 @@ pub fn task_fields(task: &Task) -> Vec<(&'static str, String)> {
     let time = |at_ns: i64| (at_ns != 0).then(|| format_timestamp(at_ns));
     let units = |units: &BTreeMap<_, _>| (!units.is_empty()).then(|| format_costs(units));
     let length = (task.claim_timeout != 0).then(|| durations::compact(task.claim_timeout));
-    // Each Celery retry raises the maximum, so it is not the retry limit. Released scripts still get it.
+    // Each Celery retry raises the maximum, so it is not the retry limit.
     let hides_maximum = is_terminal() && task.metadata.contains_key(CELERY_ID);
     let attempts =
         (task.max_attempts != 0 && !hides_maximum).then(|| task.max_attempts.to_string());

@@ -144,7 +144,7 @@ mod tests {
                 "corndogs -ah --format=json work -- x -a y",
                 "corndogs work -ah --format=json -- x -a y",
             ),
-            ("corndogs -a h next-task", "corndogs task claim -a h"),
+            ("corndogs -a h claim", "corndogs task claim -a h"),
             ("corndogs runs -a h get x", "corndogs runs get -a h x"),
             ("corndogs runs -a h night", "corndogs runs list -a h night"),
             ("corndogs -o json backup", "corndogs backup --format json"),

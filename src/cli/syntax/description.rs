@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 
 use super::examples::examples_of;
 use super::help::is_shared;
-use super::spellings::RELEASED_SPELLINGS;
 use crate::cli::output::command_result::CommandOutput;
 
 /// Print all commands and their options as JSON
@@ -21,11 +20,7 @@ impl DescribeCommands {
     )]
     pub fn run(&self, mut command: Command) -> Result<CommandOutput, CommandError> {
         command.build();
-        let mut root = describe_command(&command, &[]);
-        let spellings = RELEASED_SPELLINGS.iter().map(|(old, new)| {
-            json!({"old": old, "new": new.replace("--require-queue", "--queue QUEUE")})
-        });
-        root["released_spellings"] = spellings.collect();
+        let root = describe_command(&command, &[]);
         Ok(CommandOutput::from_text(format!("{root}\n")))
     }
 }

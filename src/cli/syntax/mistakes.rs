@@ -64,19 +64,6 @@ pub fn correct(error: &clap::Error, root: &Command, words: &[OsString]) -> Optio
     Some(words)
 }
 
-/// `corndogs runs WORD` was released as a search, and remains one if `WORD` is a verb whose arguments don't follow.
-pub fn as_run_search(
-    error: &clap::Error,
-    typed: &[OsString],
-    words: &[OsString],
-) -> Option<Vec<OsString>> {
-    let [program, noun, rest @ ..] = words else {
-        return None;
-    };
-    let is_search = noun == "runs" && typed.contains(noun) && error.use_stderr();
-    is_search.then(|| [&[program.clone(), noun.clone(), "list".into()], rest].concat())
-}
-
 /// Adds the tip for the rejected word. Without one, adds examples for a flag, and related or available verbs for a verb.
 pub fn add_tips(mut error: clap::Error, root: &Command, words: &[OsString]) -> clap::Error {
     let (path, command) = resolve(root, words);
@@ -180,7 +167,6 @@ mod tests {
             Ok(Command::Task(verb)) => format!("{verb:?}"),
             Ok(Command::Queue(verb)) => format!("{verb:?}"),
             Ok(Command::Stats(verb)) => format!("{verb:?}"),
-            Ok(Command::Runs(verb)) => format!("{verb:?}"),
             Ok(_) => panic!("unexpected command: {line}"),
             Err(error) => error.to_string(),
         }
@@ -194,7 +180,6 @@ mod tests {
             ("queue flush mail -f", "queue purge mail --yes"),
             ("task list mail", "task list -q mail"),
             ("task list list", "task list -q list"),
-            ("runs cancel --watch", "runs list cancel --watch"),
             ("queue stats", "stats queues"),
             ("stats mail", "stats queues -q mail"),
             ("task promote UUID", "task run-now UUID"),
@@ -235,7 +220,13 @@ mod tests {
             ("task UUID", "corndogs task get 019"),
             ("tasks --failed", "use --status failed"),
             ("overveiw", "'overview'"),
-            ("get-run", "required arguments"),
+            ("history", "corndogs stats history"),
+            ("runs get", "required arguments"),
+            ("runs cancel --watch", "unexpected argument '--watch'"),
+            ("tasks search", "required arguments"),
+            ("task send -q chats --unique-key k", "<TOPIC>"),
+            ("task send -q a --payload b", "unexpected argument"),
+            ("task run-now UUID --from-step a", "unexpected argument"),
             ("task purge", "corndogs queue purge"),
             (
                 "queue set mail --speed 5",

@@ -7,42 +7,13 @@ use std::ffi::OsString;
 
 use clap::Command;
 
-/// The top-level commands of earlier releases, which must keep working. They never asked for confirmation.
-pub const RELEASED_SPELLINGS: [(&str, &str); 27] = [
-    ("submit-task", "task submit"),
-    ("get-task", "task get"),
-    ("next-task", "task claim"),
-    ("update-task", "task update"),
-    ("extend-task", "task extend"),
-    ("complete-task", "task complete"),
-    ("fail-task", "task fail"),
-    ("cancel-task", "task cancel"),
-    ("submit-tasks", "task submit-many"),
-    ("next-tasks", "task claim-many"),
-    ("complete-tasks", "task complete-many"),
-    ("update-tasks", "task update-many"),
-    ("requeue-tasks", "task requeue-many"),
-    ("cancel-tasks", "task cancel-many --yes"),
-    ("list-tasks", "task list"),
-    ("get-task-history", "task history"),
-    ("get-parts", "task parts"),
-    ("timeout", "task sweep-timeouts"),
-    ("get-queues", "queue names"),
-    ("get-queue-task-counts", "queue counts"),
-    ("get-queue-and-state-counts", "queue counts --by-state"),
-    (
-        "get-task-state-counts",
-        "queue counts --by-state --require-queue",
-    ),
-    ("get-run", "runs get"),
-    ("cancel-run", "runs cancel --yes"),
-    ("figures", "stats queues"),
-    ("history", "stats history"),
-    ("mark", "stats annotate"),
-];
-
 /// What users of other job queues type. The first match wins.
 const SHORTCUTS: &[(&str, &str)] = &[
+    // The commands of the original Corndogs.
+    ("submit-task", "task submit"),
+    ("timeout", "task sweep-timeouts"),
+    // The stored error of a canceled run's tasks names this command.
+    ("cancel-run", "runs cancel --yes"),
     ("serve", "run"),
     ("server", "run"),
     ("start", "run"),
@@ -92,8 +63,7 @@ const SHORTCUTS: &[(&str, &str)] = &[
     ("version", "--version"),
 ];
 
-/// Nouns that may be used without a verb, each with the documented noun and the implied verb. `runs` and `workers` were
-/// released that way.
+/// Nouns that may be used without a verb, each with the documented noun and the implied verb.
 const IMPLIED_VERBS: [(&str, &str, &str); 9] = [
     ("runs", "runs", "list"),
     ("workers", "worker", "stats"),
@@ -119,21 +89,7 @@ pub fn to_documented(command: &Command, words: &[OsString]) -> Vec<OsString> {
     let rewritten = rewritten.unwrap_or_else(|| words.to_vec());
     // The noun's synonym may be followed by a shortcut, as in `dlq show`.
     let rewritten = expand(&rewritten).unwrap_or(rewritten);
-    let rewritten = send_to_submit(command, &rewritten).unwrap_or(rewritten);
     to_bulk(command, &rewritten).unwrap_or(rewritten)
-}
-
-/// `task send` was released as a synonym of `task submit`, and remains one wherever that is valid. A message has a topic,
-/// which a submit rejects.
-fn send_to_submit(command: &Command, words: &[OsString]) -> Option<Vec<OsString>> {
-    let rest = words.strip_prefix(split("task send").as_slice())?;
-    let submit = [&split("task submit"), rest].concat();
-    let submit = to_bulk(command, &submit).unwrap_or(submit);
-    let parsed = command
-        .clone()
-        .no_binary_name(true)
-        .try_get_matches_from(&submit);
-    parsed.is_ok().then_some(submit)
 }
 
 /// Rewrites a verb for one task into its `-many` verb. Only an explicit flag does that, and the `-many` verbs reject a
@@ -170,8 +126,7 @@ pub fn is_shortcut_verb(verb: &str, path: &[&str]) -> bool {
 }
 
 fn expand(words: &[OsString]) -> Option<Vec<OsString>> {
-    let mut spellings = RELEASED_SPELLINGS.iter().chain(SHORTCUTS);
-    spellings.find_map(|(typed, documented)| {
+    SHORTCUTS.iter().find_map(|(typed, documented)| {
         let rest = words.strip_prefix(split(typed).as_slice())?;
         Some([&split(documented), rest].concat())
     })
@@ -181,12 +136,7 @@ fn add_implied_verb(command: &Command, words: &[OsString]) -> Option<Vec<OsStrin
     let (first, rest) = words.split_first()?;
     let (_, noun, verb) = IMPLIED_VERBS.iter().find(|(typed, ..)| first == typed)?;
     let verbs = command.find_subcommand(noun)?;
-    // Without a term, `tasks search` keeps its released meaning, and lists the queue of that name.
-    let has_term = rest
-        .get(1)
-        .is_some_and(|word| !word.to_string_lossy().starts_with('-'));
-    let next = rest.first().filter(|next| *next != "search" || has_term);
-    let is_explicit = next.is_some_and(|next| {
+    let is_explicit = rest.first().is_some_and(|next| {
         verbs.find_subcommand(next).is_some() || ["-h", "--help", "help"].iter().any(|h| next == h)
     });
     let verb = match *noun {
@@ -220,7 +170,7 @@ mod tests {
     #[test]
     fn every_spelling_leads_to_a_command_and_hides_none() {
         let command = build_command();
-        for (typed, documented) in RELEASED_SPELLINGS.iter().chain(SHORTCUTS) {
+        for (typed, documented) in SHORTCUTS {
             let find = |words: &str| {
                 let mut names = words.split(' ').take_while(|word| !word.starts_with('-'));
                 names.try_fold(&command, |parent, name| parent.find_subcommand(name))
@@ -234,9 +184,9 @@ mod tests {
     fn only_the_leading_words_are_rewritten() {
         let command = build_command();
         for (typed, documented) in [
-            ("submit-task -q get-task", "task submit -q get-task"),
-            ("cancel-tasks -q mail", "task cancel-many --yes -q mail"),
-            ("help cancel-tasks", "help task cancel-many"),
+            ("submit-task -q timeout", "task submit -q timeout"),
+            ("cancel-run --undo a", "runs cancel --yes --undo a"),
+            ("help cancel-run", "help runs cancel"),
             ("help runs", "help runs"),
             ("runs", "runs list"),
             ("runs night --watch", "runs list night --watch"),
@@ -251,11 +201,6 @@ mod tests {
             ("job rm -q a --all", "task cancel-many -q a --all"),
             ("task cancel -q a", "task cancel -q a"),
             ("task promote --all", "task requeue-many --delayed --all"),
-            ("job send -q a --payload b", "task submit -q a --payload b"),
-            (
-                "task send --unique-key k chat",
-                "task send --unique-key k chat",
-            ),
             ("queue", "queue"),
         ] {
             assert_eq!(to_documented(&command, &split(typed)), split(documented));

@@ -118,7 +118,7 @@ fn with_flag_synonyms(command: Command) -> Command {
     let longs = command.get_arguments();
     let longs = longs.map(|arg| arg.get_long().unwrap_or(arg.get_id().as_str()));
     let longs: Vec<String> = longs.map(str::to_owned).collect();
-    // `backup -o FILE` was released before `-o json`.
+    // `backup -o` names a file.
     let is_o_free = command.get_arguments().all(|a| a.get_short() != Some('o'));
     let is_free = |word: &&str| !longs.iter().any(|long| long == word);
     let command = command.mut_args(|arg| {

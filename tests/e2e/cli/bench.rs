@@ -1,13 +1,14 @@
-//! The load generator, against servers that hand out tasks correctly and with bugs.
+//! The load generator, against a real server and one that delivers tasks wrongly.
 
+use std::net::SocketAddr;
 use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use super::fake;
+use super::faulty_server::{self, DUPLICATING, LOSSY, PHANTOM, REJECTING};
+use crate::common::Server;
 
-fn bench(arguments: &[&str]) -> (i32, String, String) {
-    let server = fake::start();
+fn bench(server: SocketAddr, arguments: &[&str]) -> (i32, String, String) {
     let Output {
         status,
         stdout,
@@ -29,10 +30,11 @@ fn lines(stdout: &str) -> Vec<Value> {
         .collect()
 }
 
-#[test]
-fn each_phase_and_worker_count_has_a_line() {
-    let (code, stdout, stderr) = bench(&["--queue", fake::queues::CORRECT, "--workers", "1,4"]);
-    assert_eq!((code, stderr.as_str()), (0, ""), "{stdout}");
+#[tokio::test]
+async fn each_phase_and_worker_count_has_a_line() {
+    let server = Server::start().await;
+    let (code, stdout, stderr) = bench(server.grpc, &["--workers", "1,4"]);
+    assert_eq!(code, 0, "{stdout}{stderr}");
     let lines = lines(&stdout);
     let seen: Vec<_> = lines
         .iter()
@@ -52,7 +54,7 @@ fn each_phase_and_worker_count_has_a_line() {
         ("lifecycle", 4),
     ];
     assert_eq!(seen, expected);
-    let (code, stdout, _) = bench(&["work", "--queue", fake::queues::CORRECT, "--workers", "4"]);
+    let (code, stdout, _) = bench(server.grpc, &["work", "--workers", "4"]);
     let worked = &self::lines(&stdout)[0];
     assert_eq!((code, worked["phase"].as_str()), (0, Some("work")));
     assert!(worked["tasks"].as_u64() > Some(0));
@@ -64,13 +66,10 @@ fn each_phase_and_worker_count_has_a_line() {
 
 #[test]
 fn a_task_that_comes_twice_is_an_error() {
-    let (code, stdout, stderr) = bench(&[
-        "drain",
-        "--queue",
-        fake::queues::DUPLICATING,
-        "--workers",
-        "1",
-    ]);
+    let (code, stdout, stderr) = bench(
+        faulty_server::start().address,
+        &["drain", "--queue", DUPLICATING, "--workers", "1"],
+    );
     assert_eq!((code, &lines(&stdout)[0]["duplicates"]), (1, &1.into()));
     assert!(stderr.contains("was delivered twice"), "{stderr}");
     assert!(stderr.contains("127.0.0.1:"), "{stderr}");
@@ -78,8 +77,10 @@ fn a_task_that_comes_twice_is_an_error() {
 
 #[test]
 fn a_task_that_never_comes_is_an_error() {
-    let (code, stdout, stderr) =
-        bench(&["drain", "--queue", fake::queues::LOSSY, "--workers", "4"]);
+    let (code, stdout, stderr) = bench(
+        faulty_server::start().address,
+        &["drain", "--queue", LOSSY, "--workers", "4"],
+    );
     assert_eq!((code, &lines(&stdout)[0]["missing"]), (1, &1.into()));
     assert!(
         stderr.contains("1 tasks were submitted but never delivered"),
@@ -89,14 +90,8 @@ fn a_task_that_never_comes_is_an_error() {
 
 #[test]
 fn a_task_of_somebody_else_is_an_error() {
-    let arguments = [
-        "lifecycle",
-        "--queue",
-        fake::queues::PHANTOM,
-        "--workers",
-        "1",
-    ];
-    let (code, stdout, stderr) = bench(&arguments);
+    let arguments = ["lifecycle", "--queue", PHANTOM, "--workers", "1"];
+    let (code, stdout, stderr) = bench(faulty_server::start().address, &arguments);
     assert_eq!((code, &lines(&stdout)[0]["unknown"]), (1, &1.into()));
     assert!(
         stderr.contains("was not submitted by this benchmark"),
@@ -106,7 +101,10 @@ fn a_task_of_somebody_else_is_an_error() {
 
 #[test]
 fn a_refusal_ends_the_run() {
-    let (code, stdout, stderr) = bench(&["submit", "--queue", "refuse"]);
+    let (code, stdout, stderr) = bench(
+        faulty_server::start().address,
+        &["submit", "--queue", REJECTING],
+    );
     assert_eq!((code, &lines(&stdout)[0]["tasks"]), (1, &0.into()));
     assert!(
         stderr.contains("SubmitTask: INVALID_ARGUMENT: "),

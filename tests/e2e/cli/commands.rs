@@ -66,12 +66,12 @@ fn completion(task: &Value, attempt: i64) -> String {
 async fn a_batch_from_submit_to_completion() {
     let server = Server::start().await;
     let lines = "{\"queue\":\"a\",\"payload\":\"aGk=\"}\n\n{\"queue\":\"b\",\"priority\":3}\n{\"queue\":\"c\"}\n";
-    let submitted = run(&server, "submit-tasks", lines).await.json();
+    let submitted = run(&server, "task submit-many", lines).await.json();
     let queues = submitted["tasks"].as_array().unwrap().iter();
     let queues: Vec<&Value> = queues.map(|task| &task["queue"]).collect();
     assert_eq!(queues, ["a", "b", "c"]);
 
-    let next = "next-tasks -q a --queues b --worker w --override-timeout 60 --max-tasks 10";
+    let next = "task claim-many -q a --queues b --worker w --override-timeout 60 --max-tasks 10";
     let claimed = run(&server, next, "").await.json();
     let (first, second) = (&claimed["tasks"][0], &claimed["tasks"][1]);
     assert_eq!(
@@ -85,7 +85,7 @@ async fn a_batch_from_submit_to_completion() {
     assert!(nothing.stderr.contains("no task"), "{}", nothing.stderr);
 
     let uuid = first["uuid"].as_str().unwrap();
-    let extend = format!("extend-task --uuid {uuid} -q b --current-state submitted-working");
+    let extend = format!("task extend --uuid {uuid} -q b --current-state submitted-working");
     let extended = run(&server, &format!("{extend} --attempt 1 --timeout 2h"), "")
         .await
         .json();
@@ -99,36 +99,38 @@ async fn a_batch_from_submit_to_completion() {
     );
 
     let lines = completion(first, 1) + &completion(second, 9);
-    let completed = run(&server, "complete-tasks", &lines).await;
+    let completed = run(&server, "task complete-many", &lines).await;
     assert_eq!(completed.code, Some(1));
     let results: Value = serde_json::from_str(&completed.stdout).unwrap();
     assert_eq!(results["results"][0]["task"]["current_state"], "completed");
     assert_eq!(results["results"][1]["task"], Value::Null);
     assert!(completed.stderr.contains("1 of 2"), "{}", completed.stderr);
-    let completed = run(&server, "complete-tasks", &completion(second, 1)).await;
+    let completed = run(&server, "task complete-many", &completion(second, 1)).await;
     assert_eq!(completed.code, Some(0));
 }
 
 #[tokio::test]
 async fn refusals_name_the_item() {
     let server = Server::start().await;
-    let refused = run(&server, "submit-tasks", "{}\n{\"queue\":\"a\\tb\"}\n").await;
+    let refused = run(&server, "task submit-many", "{}\n{\"queue\":\"a\\tb\"}\n").await;
     assert_eq!((refused.code, refused.stdout.as_str()), (Some(1), ""));
     assert!(
         refused.stderr.contains("tasks[1].queue"),
         "{}",
         refused.stderr
     );
-    let refused = run(&server, "submit-tasks", &"{}\n".repeat(1001)).await;
+    let refused = run(&server, "task submit-many", &"{}\n".repeat(1001)).await;
     assert_eq!(refused.code, Some(1));
     assert!(refused.stderr.contains("1000"), "{}", refused.stderr);
-    let refused = run(&server, "next-tasks --max-tasks 1001", "").await;
+    let refused = run(&server, "task claim-many --max-tasks 1001", "").await;
     assert_eq!(refused.code, Some(1));
     assert!(refused.stderr.contains("max_tasks"), "{}", refused.stderr);
     let mut api = server.api().await;
     assert_eq!(api.queues().await.unwrap().1, 0);
     api.submit(SubmitTaskRequest::default()).await.unwrap();
-    let claimed = run(&server, "next-tasks --max-tasks 1000", "").await.json();
+    let claimed = run(&server, "task claim-many --max-tasks 1000", "")
+        .await
+        .json();
     assert_eq!(claimed["tasks"].as_array().unwrap().len(), 1);
 }
 
@@ -142,17 +144,21 @@ async fn figures_are_shown() {
     })
     .await
     .unwrap();
-    run(&server, "next-task -q q --worker ada", "").await.json();
-    let figures = run(&server, "figures -q q --since 5m", "").await.json();
+    run(&server, "task claim -q q --worker ada", "")
+        .await
+        .json();
+    let figures = run(&server, "stats queues -q q --since 5m", "")
+        .await
+        .json();
     let lines = figures["lines"].as_array().unwrap();
     assert_eq!(lines.len(), 2);
     assert_eq!(lines[0]["state"], "submitted");
     assert_eq!(lines[0]["events"]["claimed"], 1);
     assert_eq!(lines[1]["in_flight"], 1);
-    let workers = run(&server, "workers --since 10m", "").await.json();
+    let workers = run(&server, "worker stats --since 10m", "").await.json();
     assert_eq!(workers["workers"][0]["worker"], "ada");
     assert_eq!(workers["workers"][0]["claimed"], 1);
-    let history = "history -q q --current-state submitted --since 24h --step hour";
+    let history = "stats history -q q --current-state submitted --since 24h --step hour";
     // The command and the server each look at the clock: asked again if an hour began meanwhile.
     let hour = || now_ns() / 3_600_000_000_000;
     let history = loop {
@@ -168,10 +174,10 @@ async fn figures_are_shown() {
         .map(|step| step["events"]["submitted"].as_i64().unwrap());
     assert_eq!(submitted.sum::<i64>(), 1);
     for (line, code) in [
-        ("figures --since soon", 2),
-        ("history --step week", 2),
-        ("figures --max 1001", 1),
-        ("workers --since 2026-01-02 --until 2026-01-01", 1),
+        ("stats queues --since soon", 2),
+        ("stats history --step week", 2),
+        ("stats queues --max 1001", 1),
+        ("worker stats --since 2026-01-02 --until 2026-01-01", 1),
     ] {
         let ran = run(&server, line, "").await;
         assert_eq!(ran.code, Some(code), "{line}: {}", ran.stderr);

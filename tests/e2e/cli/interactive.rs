@@ -33,7 +33,7 @@ async fn an_update_keeps_what_is_not_named() {
         ..submit("q")
     };
     let task = api.submit(request).await.unwrap();
-    let update = format!("update-task --uuid {} -q q", task.uuid);
+    let update = format!("task update --uuid {} -q q", task.uuid);
     done(&server, &format!("{update} --priority 5")).await;
     let now = look(&mut api, &task).await;
     let told = (now.current_state.as_str(), &*now.payload, now.priority);
@@ -50,11 +50,16 @@ async fn an_update_keeps_what_is_not_named() {
 async fn a_payload_may_be_text_and_text_is_no_base64() {
     let server = Server::start().await;
     let mut api = server.api().await;
-    let refused = read(&server, "submit-tasks", r#"{"queue":"q","payload":"task"}"#).await;
+    let refused = read(
+        &server,
+        "task submit-many",
+        r#"{"queue":"q","payload":"task"}"#,
+    )
+    .await;
     assert_eq!(refused.code, Some(2));
     says(&refused, &["line 1", "payload_text"]);
     let text = r#"{"queue":"q","payload_text":"task"}"#;
-    let ran = read(&server, "submit-tasks", text).await;
+    let ran = read(&server, "task submit-many", text).await;
     assert_eq!(ran.code, Some(0), "{}", ran.stderr);
     let claimed = api.claim(claim("w")).await.unwrap().unwrap();
     assert_eq!(&*claimed.payload, b"task");
@@ -106,21 +111,21 @@ async fn a_claim_that_finds_nothing_says_why() {
     let server = Server::start().await;
     let mut api = server.api().await;
     api.submit_tasks(vec![submit("q"); 2]).await.unwrap();
-    says(&done(&server, "next-task").await, &["q (2)"]);
+    says(&done(&server, "task claim").await, &["q (2)"]);
     says(
-        &done(&server, "next-task -q empty").await,
+        &done(&server, "task claim -q empty").await,
         &["empty is empty", "q (2)"],
     );
     done(&server, "queue pause q").await;
-    says(&done(&server, "next-task -q q").await, &["q is paused"]);
+    says(&done(&server, "task claim -q q").await, &["q is paused"]);
     done(&server, "queue resume q").await;
     done(&server, "queue set q --max-in-flight 1 --retention 7d").await;
-    done(&server, "next-task -q q").await;
+    done(&server, "task claim -q q").await;
     says(
-        &done(&server, "next-task -q q").await,
+        &done(&server, "task claim -q q").await,
         &["concurrency limit of 1"],
     );
-    let other = done(&server, "next-task -q q --current-state other").await;
+    let other = done(&server, "task claim -q q --current-state other").await;
     says(&other, &["no task"]);
     assert!(
         done(&server, "queue get q")
@@ -138,7 +143,7 @@ async fn a_partial_cancellation_names_the_flag_for_running_tasks() {
         api.submit(submit("q")).await.unwrap();
     }
     api.claim(claim("ada")).await.unwrap().unwrap();
-    let canceled = done(&server, "cancel-tasks -q q --everything --yes").await;
+    let canceled = done(&server, "task cancel-many -q q --everything --yes").await;
     says(&canceled, &["1 canceled", "--include-in-flight"]);
 }
 
@@ -147,14 +152,14 @@ async fn an_act_that_does_nothing_says_where_the_task_is() {
     let server = Server::start().await;
     let mut api = server.api().await;
     let task = api.submit(submit("q")).await.unwrap();
-    let waiting = done(&server, "requeue-tasks -q q --everything").await;
+    let waiting = done(&server, "task requeue-many -q q --everything").await;
     says(&waiting, &["1 already waiting", "--new-state"]);
     api.claim(claim("ada")).await.unwrap().unwrap();
-    let held = done(&server, "requeue-tasks -q q --everything").await;
+    let held = done(&server, "task requeue-many -q q --everything").await;
     says(&held, &["1 running", "--include-in-flight"]);
     let complete = |state: &str| {
         format!(
-            "complete-task --uuid {} -q q --current-state {state}",
+            "task complete --uuid {} -q q --current-state {state}",
             task.uuid
         )
     };
@@ -165,12 +170,12 @@ async fn an_act_that_does_nothing_says_where_the_task_is() {
         &["submitted-working, not submitted", "claimed by ada"],
     );
     // No option is needed besides the uuid.
-    done(&server, &format!("complete-task {}", task.uuid)).await;
+    done(&server, &format!("task complete {}", task.uuid)).await;
     let ended = read(&server, &complete("other"), "").await;
     assert_eq!(ended.code, Some(1));
     says(&ended, &["archived, completed"]);
     says(
-        &done(&server, "requeue-tasks -q q --everything").await,
+        &done(&server, "task requeue-many -q q --everything").await,
         &["archived"],
     );
 }
@@ -199,17 +204,17 @@ async fn an_empty_variable_selects_nothing() {
     let mut api = server.api().await;
     let task = api.submit(submit("q")).await.unwrap();
     for line in [
-        "cancel-tasks -q q",
-        "cancel-tasks -q q --in-flight=false --dry-run",
-        "cancel-tasks -q q --everything --max-tasks 0",
+        "task cancel-many -q q",
+        "task cancel-many -q q --in-flight=false --dry-run",
+        "task cancel-many -q q --everything --max-tasks 0",
         "task cancel --all",
-        "cancel-tasks --queue= --current-state submitted",
-        "cancel-tasks -q q --current-state=",
-        "cancel-tasks -q q --submitted-before 0",
-        "cancel-tasks -q q --submitted-before 1970-01-01",
-        "cancel-tasks -q q --attempt 0",
-        "update-tasks --worker= -q q --priority 3",
-        "requeue-tasks --queue= --current-state dead",
+        "task cancel-many --queue= --current-state submitted",
+        "task cancel-many -q q --current-state=",
+        "task cancel-many -q q --submitted-before 0",
+        "task cancel-many -q q --submitted-before 1970-01-01",
+        "task cancel-many -q q --attempt 0",
+        "task update-many --worker= -q q --priority 3",
+        "task requeue-many --queue= --current-state dead",
         "dead requeue --queue=",
         "dead purge --queue=",
         "timeout --queue=",
@@ -221,20 +226,20 @@ async fn an_empty_variable_selects_nothing() {
         assert_eq!(status, 400, "{call}: {answer}");
     }
     assert_eq!(look(&mut api, &task).await, task);
-    done(&server, "cancel-tasks -q q --current-state submitted").await;
+    done(&server, "task cancel-many -q q --current-state submitted").await;
     assert_eq!(look(&mut api, &task).await.current_state, "canceled");
 }
 
 #[tokio::test]
 async fn numbers_and_days_are_read_as_they_are_meant() {
     let server = Server::start().await;
-    let refused = read(&server, "submit-task --not-before 600", "").await;
+    let refused = read(&server, "task submit --not-before 600", "").await;
     assert_eq!(refused.code, Some(2));
     says(&refused, &["600s"]);
-    let made = done(&server, "submit-task -q q --not-before 20301231").await;
+    let made = done(&server, "task submit -q q --not-before 20301231").await;
     assert!(made.stdout.contains("2030-12-31"), "{}", made.stdout);
     let uuid = made.stdout.split_whitespace().nth(1).unwrap();
-    let line = format!("cancel-tasks --uuid {uuid},{uuid}");
+    let line = format!("task cancel-many --uuid {uuid},{uuid}");
     assert_eq!(
         done(&server, &line).await.stdout,
         "matched: 1\nchanged: 1\n"
@@ -246,9 +251,9 @@ async fn a_batch_says_which_tasks_it_did_not_make() {
     let server = Server::start().await;
     let line =
         |text: &str| format!(r#"{{"queue":"q","payload_text":"{text}","unique_key":"daily"}}"#);
-    let first = read(&server, "submit-tasks", &line("monday")).await;
+    let first = read(&server, "task submit-many", &line("monday")).await;
     assert_eq!((first.code, &*first.stderr), (Some(0), ""));
-    let second = read(&server, "submit-tasks", &line("tuesday")).await;
+    let second = read(&server, "task submit-many", &line("tuesday")).await;
     assert_eq!(second.code, Some(0));
     says(&second, &["1 of the requests created no task"]);
 }

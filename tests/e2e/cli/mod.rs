@@ -2,6 +2,6 @@
 
 mod bench;
 pub mod commands;
-mod fake;
+mod faulty_server;
 pub mod interactive;
 mod scripting;

@@ -126,7 +126,7 @@ async fn json_with_too_many_entries_is_never_built() {
 #[tokio::test]
 async fn the_command_line_reads_no_more_than_a_call_can_take() {
     let server = Server::start().await;
-    let endless = "yes '{}' | \"$0\" submit-tasks -a \"$1\"";
+    let endless = "yes '{}' | \"$0\" task submit-many -a \"$1\"";
     let mut command = std::process::Command::new("sh");
     command
         .args(["-c", endless])

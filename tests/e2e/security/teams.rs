@@ -306,18 +306,18 @@ async fn a_worker_changes_its_task_by_command() {
     let mut api = guarded.server.api().await;
     let task = submitted(&mut api, "mail").await;
     for change in ["--priority 7", "--new-state checked", ""] {
-        let line = format!("update-task {} {change}", task.uuid);
+        let line = format!("task update {} {change}", task.uuid);
         let (is_done, said) = command(&guarded, "mail", line.trim_end()).await;
         assert!(is_done && said.contains(&task.uuid), "{said}");
     }
-    let line = format!("update-task {} --priority 1", task.uuid);
+    let line = format!("task update {} --priority 1", task.uuid);
     let (is_done, said) = command(&guarded, "bills", &line).await;
     assert!(!is_done && said.contains("role work"), "{said}");
     // Many tasks at once are the operators'.
     let (is_done, said) = command(
         &guarded,
         "mail",
-        "update-tasks -q mail --everything --priority 1",
+        "task update-many -q mail --everything --priority 1",
     )
     .await;
     assert!(!is_done && said.contains("operate"), "{said}");

@@ -396,11 +396,11 @@ async fn the_command_line_speaks_tls() {
     let with = Cli::to(server.grpc, Some(secret.ca_path()));
     for line in [
         "submit-task -q q --payload x",
-        "get-queues",
+        "queue names",
         "cluster status",
         &format!("backup --out {}", backup.display()),
         "bench lifecycle --seconds 0.1 --workers 2 --connections 2",
-        "get-queues --tls-server-name corndogs.test",
+        "queue names --tls-server-name corndogs.test",
     ] {
         without.succeeds(&format!("{line} {by_flag}")).await;
         with.succeeds(line).await;
@@ -408,18 +408,18 @@ async fn the_command_line_speaks_tls() {
     assert!(fs::metadata(&backup).unwrap().len() > 0);
 
     let hint = "the server may require TLS (--tls-ca)";
-    without.fails("get-queues", 1, hint).await;
-    let wrong_name = "get-queues --tls-server-name a.test";
+    without.fails("queue names", 1, hint).await;
+    let wrong_name = "queue names --tls-server-name a.test";
     with.fails(wrong_name, 1, "not valid for name \"a.test\"")
         .await;
     let strange = Cli::to(server.grpc, Some(stranger.ca_path()));
-    strange.fails("get-queues", 1, "UnknownIssuer").await;
+    strange.fails("queue names", 1, "UnknownIssuer").await;
     // A flag takes precedence over its variable.
-    strange.succeeds(&format!("get-queues {by_flag}")).await;
+    strange.succeeds(&format!("queue names {by_flag}")).await;
     let plain = Server::start().await;
     let to_plain = Cli::to(plain.grpc, Some(secret.ca_path()));
     to_plain
-        .fails("get-queues", 1, "may not be using TLS")
+        .fails("queue names", 1, "may not be using TLS")
         .await;
 }
 
@@ -428,10 +428,10 @@ async fn the_command_line_shows_a_certificate() {
     let secret = secret(&CertAuthority::new("ca"));
     let server = Server::start_with(|setup| with_client_ca(setup, &secret)).await;
     let cli = Cli::to(server.grpc, Some(secret.ca_path()));
-    cli.fails("get-queues", 1, "CertificateRequired").await;
+    cli.fails("queue names", 1, "CertificateRequired").await;
     let [cert, key] =
         [secret.cert_path(), secret.key_path()].map(|path| path.display().to_string());
-    let line = format!("get-queues --tls-cert {cert} --tls-key {key}");
+    let line = format!("queue names --tls-cert {cert} --tls-key {key}");
     cli.succeeds(&line).await;
 }
 
@@ -444,7 +444,7 @@ async fn flags_of_the_command_line_that_cannot_be_used() {
     let with = Cli::to(nobody, Some(secret.ca_path()));
     let nowhere = Cli::to(nobody, Some("/nowhere".into()));
     let variable = "environment variable CORNDOGS_TLS_CA: bad value \"/nowhere\"";
-    nowhere.fails("get-queues", 2, variable).await;
+    nowhere.fails("queue names", 2, variable).await;
     for (cli, flags, words) in [
         (
             &without,
@@ -462,6 +462,6 @@ async fn flags_of_the_command_line_that_cannot_be_used() {
         ),
         (&with, "--tls-server-name a_=b", "--tls-server-name: "),
     ] {
-        cli.fails(&format!("get-queues {flags}"), 2, words).await;
+        cli.fails(&format!("queue names {flags}"), 2, words).await;
     }
 }

@@ -211,7 +211,7 @@ async fn a_command_waits_and_says_how_far_it_is() {
         let held = api.claim(claim("q", MINUTE_MS)).await.unwrap().unwrap();
         let said = corndogs(
             &server,
-            &["extend-task", &held.uuid, "--progress", "3/10 pages"],
+            &["task", "extend", &held.uuid, "--progress", "3/10 pages"],
         )
         .await;
         assert!(said.status.success(), "{said:?}");

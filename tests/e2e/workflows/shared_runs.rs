@@ -132,7 +132,7 @@ async fn each_team_cancels_its_own_part_of_a_run() {
     assert!(is_done && said.contains("not affected"), "{said}");
     let (is_done, said) = command(&guarded, "shipper", "cancel-run nite").await;
     assert!(!is_done && said.contains("not affected"), "{said}");
-    let (is_done, said) = command(&guarded, "ops", "get-run nite").await;
+    let (is_done, said) = command(&guarded, "ops", "runs get nite").await;
     assert!(is_done && said.contains("canceled in bills"), "{said}");
 }
 
@@ -270,7 +270,7 @@ async fn it_is_known_who_answered() {
         ..of_run("bills", "")
     };
     let one = submitted(&mut client, "billsub", question()).await;
-    let line = format!("complete-task {} --result yes", one.uuid);
+    let line = format!("task complete {} --result yes", one.uuid);
     let (is_done, said) = command(&guarded, "billwork", &line).await;
     assert!(is_done, "{said}");
     assert_eq!(completed_by(&mut client, &one.uuid).await, "billwork");

@@ -41,7 +41,7 @@ def last_backup(buckets, server):
 
 def tasks(server):
     """Everything that the server knows of its live tasks."""
-    command = [BINARY, "list-tasks", "--all", "--with-payload", "--format", "json", "-a", f"127.0.0.1:{server.port}"]
+    command = [BINARY, "task", "list", "--all", "--with-payload", "--format", "json", "-a", f"127.0.0.1:{server.port}"]
     listed = subprocess.run(command, capture_output=True, text=True, check=True, env=environment(), timeout=PATIENCE)
     return sorted(listed.stdout.splitlines())
 

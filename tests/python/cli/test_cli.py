@@ -46,53 +46,53 @@ def target(task):
 
 
 def test_a_task_from_submit_to_complete(cli):
-    submitted = cli.task("submit-task", "-q", "work", "--payload", "hello", "--priority", "4", "--timeout", "60")
+    submitted = cli.task("task", "submit", "-q", "work", "--payload", "hello", "--priority", "4", "--timeout", "60")
     # The timeout begins with the claim.
     assert (submitted["queue"], submitted["priority"], submitted["timeout"]) == ("work", 4, 0)
     assert base64.b64decode(submitted["payload"]) == b"hello"
-    assert cli.task("get-task", "--uuid", submitted["uuid"]) == submitted
+    assert cli.task("task", "get", "--uuid", submitted["uuid"]) == submitted
 
-    claimed = cli.task("next-task", "-q", "work", "--worker", "me", "--override-timeout", "90")
+    claimed = cli.task("task", "claim", "-q", "work", "--worker", "me", "--override-timeout", "90")
     assert (claimed["uuid"], claimed["worker"], claimed["attempt"]) == (submitted["uuid"], "me", 1)
     assert (claimed["current_state"], claimed["timeout"]) == ("submitted-working", 90)
 
-    updated = cli.task("update-task", *target(claimed), "--new-state", "half", "--priority", "1")
+    updated = cli.task("task", "update", *target(claimed), "--new-state", "half", "--priority", "1")
     assert (updated["current_state"], updated["auto_target_state"]) == ("half", "half-working")
     assert base64.b64decode(updated["payload"]) == b"hello"
 
     following = json.dumps({"queue": "after", "payload": base64.b64encode(b"next").decode()})
-    done = cli.json("complete-task", *target(updated), "--attempt", "1", "--next-task", following)
+    done = cli.json("task", "complete", *target(updated), "--attempt", "1", "--next-task", following)
     assert done["task"]["current_state"] == "completed"
     assert done["next_task"]["queue"] == "after"
     assert base64.b64decode(done["next_task"]["payload"]) == b"next"
-    assert cli.task("get-task", "--uuid", submitted["uuid"]) == done["task"]
+    assert cli.task("task", "get", "--uuid", submitted["uuid"]) == done["task"]
 
 
 def test_cancel(cli):
-    task = cli.task("submit-task")
-    assert cli.task("cancel-task", *target(task))["current_state"] == "canceled"
-    cli.run("cancel-task", *target(task), code=FAILED)
+    task = cli.task("task", "submit")
+    assert cli.task("task", "cancel", *target(task))["current_state"] == "canceled"
+    cli.run("task", "cancel", *target(task), code=FAILED)
 
 
 def test_nothing_to_claim_is_done_and_no_match_is_not(cli):
-    ran = subprocess.run([BINARY, "next-task", *cli.address], capture_output=True, check=False, env=environment())
+    ran = subprocess.run([BINARY, "task", "claim", *cli.address], capture_output=True, check=False, env=environment())
     assert ran.returncode == DONE, ran
-    empty = cli.json("next-task")
+    empty = cli.json("task", "claim")
     assert empty.get("task") is None
-    task = cli.task("submit-task", "-q", "q")
+    task = cli.task("task", "submit", "-q", "q")
     other = {**task, "queue": "other"}
-    for command in ["update-task", "complete-task", "cancel-task"]:
-        assert b"nothing was done: the task is in queue q, not other" in cli.run(command, *target(other), code=FAILED).stderr
-    cli.run("get-task", "--uuid", UNKNOWN, code=FAILED)
-    assert cli.task("get-task", "--uuid", task["uuid"]) == task
+    for verb in ["update", "complete", "cancel"]:
+        assert b"nothing was done: the task is in queue q, not other" in cli.run("task", verb, *target(other), code=FAILED).stderr
+    cli.run("task", "get", "--uuid", UNKNOWN, code=FAILED)
+    assert cli.task("task", "get", "--uuid", task["uuid"]) == task
 
 
 def test_fencing(cli):
-    cli.task("submit-task")
-    claimed = cli.task("next-task", "--worker", "me")
-    stale = cli.run("complete-task", *target(claimed), "--attempt", "7", code=FAILED)
+    cli.task("task", "submit")
+    claimed = cli.task("task", "claim", "--worker", "me")
+    stale = cli.run("task", "complete", *target(claimed), "--attempt", "7", code=FAILED)
     assert b"me" in stale.stderr
-    cli.run("complete-task", *target(claimed), "--attempt", "1")
+    cli.run("task", "complete", *target(claimed), "--attempt", "1")
 
 
 def test_timeout(start):
@@ -102,19 +102,19 @@ def test_timeout(start):
     later = str(task["expires_at"] + 1)
     assert cli.json("timeout", "--at", later, "--queue", "other")["timed_out"] == 0
     assert cli.json("timeout", "--at", later)["timed_out"] == 1
-    assert cli.task("get-task", "--uuid", task["uuid"])["current_state"] == "dead"
+    assert cli.task("task", "get", "--uuid", task["uuid"])["current_state"] == "dead"
 
 
 def test_counts(cli):
     for queue in ["a", "b", "b"]:
-        cli.run("submit-task", "-q", queue)
-    queues = cli.json("get-queues")
+        cli.run("task", "submit", "-q", queue)
+    queues = cli.json("queue", "names")
     assert (sorted(queues["queues"]), queues["total_task_count"]) == (["a", "b"], 3)
-    counts = cli.json("get-queue-task-counts")
+    counts = cli.json("queue", "counts")
     assert (counts["queue_counts"], counts["total_task_count"]) == ({"a": 1, "b": 2}, 3)
-    states = cli.json("get-task-state-counts", "-q", "b")
+    states = cli.json("queue", "counts", "-q", "b")
     assert states == {"queue": "b", "count": 2, "state_counts": {"submitted": 2}}
-    everything = cli.json("get-queue-and-state-counts")["queue_and_state_counts"]
+    everything = cli.json("queue", "counts", "--by-state")["queue_and_state_counts"]
     assert everything == {"a": {"queue": "a", "count": 1, "state_counts": {"submitted": 1}}, "b": states}
 
 
@@ -123,43 +123,43 @@ def lines(*items):
 
 
 def test_batches_are_lines_of_json(cli):
-    submitted = cli.json("submit-tasks", stdin=lines({"queue": "a"}, {"queue": "b", "priority": 2}))["tasks"]
+    submitted = cli.json("task", "submit-many", stdin=lines({"queue": "a"}, {"queue": "b", "priority": 2}))["tasks"]
     assert [(task["queue"], task["priority"]) for task in submitted] == [("a", 0), ("b", 2)]
-    claimed = cli.json("next-tasks", "--queues", "a", "--queues", "b", "--max-tasks", "5")["tasks"]
+    claimed = cli.json("task", "claim-many", "--queues", "a", "--queues", "b", "--max-tasks", "5")["tasks"]
     assert [task["uuid"] for task in claimed] == [submitted[1]["uuid"], submitted[0]["uuid"]]
     completions = [{key: task[key] for key in ["uuid", "queue", "current_state", "attempt"]} for task in claimed]
     completions[1]["attempt"] = 7
-    completed = cli.json("complete-tasks", stdin=lines(*completions), code=FAILED)["results"]
+    completed = cli.json("task", "complete-many", stdin=lines(*completions), code=FAILED)["results"]
     assert completed[0]["task"]["current_state"] == "completed"
     assert not completed[1].get("task")
-    assert cli.json("get-queues")["queues"] == ["a"]
-    cli.run("submit-tasks", stdin=lines({"queue": "a"}, {"queue": "b\n"}), code=FAILED)
-    assert cli.json("get-queues")["total_task_count"] == 1
+    assert cli.json("queue", "names")["queues"] == ["a"]
+    cli.run("task", "submit-many", stdin=lines({"queue": "a"}, {"queue": "b\n"}), code=FAILED)
+    assert cli.json("queue", "names")["total_task_count"] == 1
 
 
 def test_a_lease_is_extended(cli):
-    cli.run("submit-task", "--timeout", "300")
-    claimed = cli.task("next-task", "--worker", "me")
-    extended = cli.task("extend-task", *target(claimed), "--attempt", "1", "--timeout", "600")
+    cli.run("task", "submit", "--timeout", "300")
+    claimed = cli.task("task", "claim", "--worker", "me")
+    extended = cli.task("task", "extend", *target(claimed), "--attempt", "1", "--timeout", "600")
     assert extended["timeout"] == 600
     assert int(extended["expires_at"]) > int(claimed["expires_at"])
-    stale = cli.run("extend-task", *target(claimed), "--attempt", "9", "--timeout", "600", code=FAILED)
+    stale = cli.run("task", "extend", *target(claimed), "--attempt", "9", "--timeout", "600", code=FAILED)
     assert b"me" in stale.stderr
 
 
 def test_what_a_task_may_carry(cli):
     flags = ["--unique-key", "k", "--metadata", "tenant=a b", "--max-attempts", "3", "--not-before", "2100-01-01T00:00:00Z"]
-    task = cli.task("submit-task", *flags)
+    task = cli.task("task", "submit", *flags)
     assert (task["unique_key"], task["metadata"], task["max_attempts"]) == ("k", {"tenant": "a b"}, 3)
-    assert cli.task("submit-task", *flags)["uuid"] == task["uuid"]
-    assert not cli.json("next-task", "--wait-ms", "50").get("task")
+    assert cli.task("task", "submit", *flags)["uuid"] == task["uuid"]
+    assert not cli.json("task", "claim", "--wait-ms", "50").get("task")
 
 
 def test_dead_tasks_of_a_cause(cli):
     for message in ["disk full", "order 1 has no address", "order 2 has no address", ""]:
-        cli.run("submit-task", "-q", "mail", "--max-attempts", "1")
-        task = cli.task("next-task", "-q", "mail")
-        cli.run("fail-task", *target(task), "--attempt", str(task["attempt"]), "--message", message)
+        cli.run("task", "submit", "-q", "mail", "--max-attempts", "1")
+        task = cli.task("task", "claim", "-q", "mail")
+        cli.run("task", "fail", *target(task), "--attempt", str(task["attempt"]), "--message", message)
     causes = cli.json("dead", "causes", "-q", "mail")["causes"]
     assert [(one["cause"], one["tasks"]) for one in causes] == [("order * has no address", 2), ("", 1), ("disk full", 1)]
 
@@ -177,10 +177,10 @@ def test_dead_tasks_of_a_cause(cli):
 
 
 def test_a_mistyped_name_is_told(cli):
-    cli.run("submit-task", "-q", "mail")
+    cli.run("task", "submit", "-q", "mail")
     assert not cli.run("queue", "pause", "mail").stderr
     assert b"queue mial has no tasks" in cli.run("queue", "pause", "mial").stderr
-    ran = cli.run("get-run", "nosuch", code=FAILED)
+    ran = cli.run("runs", "get", "nosuch", code=FAILED)
     assert (ran.stdout, ran.stderr.count(b"run not found")) == (b"", 1)
 
 
@@ -193,11 +193,11 @@ def test_cluster_status(cli):
 def test_a_backup_restores(start, tmp_path):
     first = start()
     cli = Cli(first.port)
-    live = cli.task("submit-task", "-q", "kept", "--payload", "x", "--timeout", "3600")
-    ended = cli.task("cancel-task", *target(cli.task("submit-task")))
+    live = cli.task("task", "submit", "-q", "kept", "--payload", "x", "--timeout", "3600")
+    ended = cli.task("task", "cancel", *target(cli.task("task", "submit")))
     file = tmp_path / "backup"
     cli.run("backup", "--out", str(file))
-    cli.run("submit-task", "-q", "after-the-backup")
+    cli.run("task", "submit", "-q", "after-the-backup")
 
     home = tmp_path / "restored"
     restore = ["restore", str(file), "--data-dir", str(home / "data")]
@@ -205,19 +205,19 @@ def test_a_backup_restores(start, tmp_path):
     again = subprocess.run([BINARY, *restore], check=False, env=environment(), capture_output=True)
     assert again.returncode == FAILED, again
     restored = Cli(start(home=home).port)
-    assert restored.json("get-queues") == {"queues": ["kept"], "total_task_count": 1}
+    assert restored.json("queue", "names") == {"queues": ["kept"], "total_task_count": 1}
     for task in [live, ended]:
-        assert restored.task("get-task", "--uuid", task["uuid"]) == task
+        assert restored.task("task", "get", "--uuid", task["uuid"]) == task
 
 
 def test_addresses(server, cli):
     port = str(server.port)
     spellings = [["-a", f"127.0.0.1:{port}"], ["-a", "127.0.0.1", "-p", port], ["-a", "localhost", "--port", port], ["-p", port]]
     for address in spellings:
-        cli.run("get-queues", address=address)
-    cli.run("get-queues", address=[], CORNDOGS_ADDRESS=f"127.0.0.1:{port}")
+        cli.run("queue", "names", address=address)
+    cli.run("queue", "names", address=[], CORNDOGS_ADDRESS=f"127.0.0.1:{port}")
     nobody = free_ports(1)[0]
-    ran = cli.run("get-queues", address=["-a", f"127.0.0.1:{nobody}"], code=FAILED)
+    ran = cli.run("queue", "names", address=["-a", f"127.0.0.1:{nobody}"], code=FAILED)
     assert f"127.0.0.1:{nobody}".encode() in ran.stderr
     assert not ran.stdout
 
@@ -226,14 +226,14 @@ def test_addresses(server, cli):
     "arguments",
     [
         ["no-such-command"],
-        ["submit-task", "--no-such-flag"],
-        ["submit-task", "--priority", "high"],
-        ["submit-task", "--payload-base64", "???"],
-        ["complete-task", "--queue", "q"],
-        ["complete-task", "--uuid", UNKNOWN, "--queue", "q", "--current-state", "s", "--next-task", "{"],
+        ["task", "submit", "--no-such-flag"],
+        ["task", "submit", "--priority", "high"],
+        ["task", "submit", "--payload-base64", "???"],
+        ["task", "complete", "--queue", "q"],
+        ["task", "complete", "--uuid", UNKNOWN, "--queue", "q", "--current-state", "s", "--next-task", "{"],
         ["timeout", "--at", "tomorrow"],
-        ["get-queues", "--format", "xml"],
-        ["get-queues", "--address", "host:port:port"],
+        ["queue", "names", "--format", "xml"],
+        ["queue", "names", "--address", "host:port:port"],
     ],
 )
 def test_usage(cli, arguments):
@@ -242,18 +242,18 @@ def test_usage(cli, arguments):
 
 
 def test_refusals_name_the_field(cli):
-    ran = cli.run("submit-task", "-q", "x" * 256, code=FAILED)
+    ran = cli.run("task", "submit", "-q", "x" * 256, code=FAILED)
     assert b"queue" in ran.stderr and b"x" * 200 not in ran.stderr
-    ran = cli.run("get-task", "--uuid", "nonsense", code=FAILED)
+    ran = cli.run("task", "get", "--uuid", "nonsense", code=FAILED)
     assert b"uuid" in ran.stderr
 
 
 def test_people_read_lines(cli):
-    task = cli.task("submit-task", "--payload", "readable")
-    text = cli.run("get-task", "--uuid", task["uuid"]).stdout.decode()
+    task = cli.task("task", "submit", "--payload", "readable")
+    text = cli.run("task", "get", "--uuid", task["uuid"]).stdout.decode()
     assert task["uuid"] in text and " waiting\n" in text
     assert not text.startswith("{")
-    assert b"total_task_count" in cli.run("get-queues").stdout
+    assert b"total_task_count" in cli.run("queue", "names").stdout
 
 
 def test_help_and_version(cli):

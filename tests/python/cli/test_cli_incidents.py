@@ -30,9 +30,9 @@ def noted(cli, *command, **rest):
 
 def die(cli, queue, message, *options):
     """A task that dies of this."""
-    cli.run("submit-task", "-q", queue, "--max-attempts", "1", *options)
-    task = cli.task("next-task", "-q", queue, "--worker", "pay-1")
-    cli.run("fail-task", task["uuid"], "--message", message)
+    cli.run("task", "submit", "-q", queue, "--max-attempts", "1", *options)
+    task = cli.task("task", "claim", "-q", queue, "--worker", "pay-1")
+    cli.run("task", "fail", task["uuid"], "--message", message)
     return task["uuid"]
 
 
@@ -67,8 +67,8 @@ def test_causes_over_all_queues(cli):
 def test_one_act_is_one_receipt(cli):
     outage(cli)
     assert "4 requeued" in noted(cli, "dead", "requeue", "--cause", TIMEOUT)
-    done = cli.task("next-task", "-q", "charges")
-    cli.run("complete-task", done["uuid"])
+    done = cli.task("task", "claim", "-q", "charges")
+    cli.run("task", "complete", done["uuid"])
     trail = [line for line in said(cli, "audit").splitlines() if "RequeueTasks" in line]
     assert len(trail) == 1
     assert f"dead in charges, refunds, error {TIMEOUT}" in trail[0]
@@ -85,31 +85,32 @@ def test_one_act_is_one_receipt(cli):
 def test_many_tasks_are_one_act(cli):
     tasks = json.dumps([{"queue": "bulk"}] * 1000).encode()
     for _ in range(3):
-        cli.run("submit-tasks", stdin=tasks)
-    report = cli.json("update-tasks", "--everything", "-q", "bulk", "--priority", "3")
+        cli.run("task", "submit-many", stdin=tasks)
+    report = cli.json("task", "update-many", "--everything", "-q", "bulk", "--priority", "3")
     assert (report["matched"], report["changed"], report["next_page_token"]) == (3000, 3000, "")
-    first = cli.json("cancel-tasks", "--everything", "-q", "bulk", "--max-tasks", "1500")
+    first = cli.json("task", "cancel-many", "--everything", "-q", "bulk", "--max-tasks", "1500")
     assert first["changed"] == 1500
-    rest = cli.json("cancel-tasks", "--everything", "-q", "bulk", "--page-token", first["next_page_token"], "--idempotency-key", "rest")
+    token = first["next_page_token"]
+    rest = cli.json("task", "cancel-many", "--everything", "-q", "bulk", "--page-token", token, "--idempotency-key", "rest")
     assert rest["changed"] == 1500
     trail = cli.json("audit")["records"]
     assert [one["changed"] for one in trail if one["call"] in ("UpdateTasks", "CancelTasks")] == [1500, 1500, 3000]
 
 
 def test_unknown_names_fail_and_similar_ones_are_offered(cli):
-    cli.run("submit-task", "-q", "mail")
+    cli.run("task", "submit", "-q", "mail")
     meant = b"corndogs: queue mial not found: did you mean mail?\n"
-    for look in [["queue", "get"], ["figures", "-q"], ["workers", "-q"], ["history", "-q"], ["overview"]]:
+    for look in [["queue", "get"], ["stats", "queues", "-q"], ["worker", "stats", "-q"], ["stats", "history", "-q"], ["overview"]]:
         ran = cli.run(*look, "mial", code=FAILED)
         assert (ran.stdout, ran.stderr) == (b"", meant), look
         cli.run(*look, "mail")
     assert cli.run("dead", "causes", "-q", "mial", code=FAILED).stderr == meant
     # A list may be empty before the first task comes.
-    assert cli.run("list-tasks", "-q", "mial", "--format", "json").stderr == meant
+    assert cli.run("task", "list", "-q", "mial", "--format", "json").stderr == meant
     # A queue without tasks is known by its settings, or by what happened in it.
     cli.run("queue", "set", "later", "--max-in-flight", "3")
     cli.run("queue", "get", "later")
-    cli.run("complete-task", cli.task("next-task", "-q", "mail")["uuid"])
+    cli.run("task", "complete", cli.task("task", "claim", "-q", "mail")["uuid"])
     cli.run("queue", "get", "mail")
     assert b"did you mean mail?" in cli.run("queue", "set", "mial", "--max-in-flight", "3").stderr
 
@@ -120,21 +121,21 @@ def test_unknown_names_fail_and_similar_ones_are_offered(cli):
 
 
 def test_runs(cli):
-    cli.run("submit-task", "-q", "mail", "--run", "letters-1")
+    cli.run("task", "submit", "-q", "mail", "--run", "letters-1")
     listed = said(cli, "runs")
     assert "letters-1" in listed and "going_on" in listed
     assert "did you mean letters-1?" in noted(cli, "runs", "leters-1", code=FAILED)
-    assert "did you mean letters-1?" in noted(cli, "get-run", "letters-2", code=FAILED)
+    assert "did you mean letters-1?" in noted(cli, "runs", "get", "letters-2", code=FAILED)
 
 
 def test_a_deployment_is_marked(cli):
-    command = [BINARY, "mark", "shop 2.4.1", *cli.address]
+    command = [BINARY, "stats", "annotate", "shop 2.4.1", *cli.address]
     ran = subprocess.run(command, capture_output=True, env=environment(), check=True, timeout=PATIENCE)
     assert (ran.stdout, ran.stderr) == (b"", b"")
-    until(lambda: "mark: shop 2.4.1" in said(cli, "history"))
+    until(lambda: "mark: shop 2.4.1" in said(cli, "stats", "history"))
     assert "shop 2.4.1" in said(cli, "audit")
-    cli.run("mark", "", code=USAGE)
-    cli.run("mark", "x" * 201, code=FAILED)
+    cli.run("stats", "annotate", "", code=USAGE)
+    cli.run("stats", "annotate", "x" * 201, code=FAILED)
 
 
 def test_a_watch_outlives_the_server(start):
@@ -148,8 +149,9 @@ def test_a_watch_outlives_the_server(start):
         server.process.wait()
         assert b"no response since" in watch.stderr.readline()
         server.process = subprocess.Popen([*server.process.args], stderr=subprocess.DEVNULL, env=environment())
-        until(lambda: subprocess.run([BINARY, "get-queues", *cli.address], capture_output=True, env=environment(), check=False).returncode == 0)
-        cli.run("submit-task", "-q", "after-the-restart")
+        names = [BINARY, "queue", "names", *cli.address]
+        until(lambda: subprocess.run(names, capture_output=True, env=environment(), check=False).returncode == 0)
+        cli.run("task", "submit", "-q", "after-the-restart")
         while b"after-the-restart" not in watch.stdout.readline():
             pass
     finally:

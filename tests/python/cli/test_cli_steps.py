@@ -11,9 +11,7 @@ from test_on_call import Node
 
 @pytest.fixture
 def node(start):
-    node = Node(start().port)
-    until(lambda: node.json("cluster", "status")["cluster_version"] >= 6)
-    return node
+    return Node(start().port)
 
 
 def claimed(node, queue="orders", **fields) -> str:

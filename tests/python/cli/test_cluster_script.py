@@ -131,13 +131,13 @@ def test_three_nodes_until_interrupted(run):
     script = run()
     script.wait_ready()
     assert [node["id"] for node in script.cli(1, "cluster", "status")["nodes"]] == [1, 2, 3]
-    task = script.cli(1, "submit-task", "-q", "mail", "--payload", "hello")["task"]
-    assert script.cli(3, "get-task", "--uuid", task["uuid"])["task"] == task
+    task = script.cli(1, "task", "submit", "-q", "mail", "--payload", "hello")["task"]
+    assert script.cli(3, "task", "get", "--uuid", task["uuid"])["task"] == task
 
     os.kill(script.pid(2), signal.SIGKILL)
-    claimed = script.cli(3, "next-task", "-q", "mail", "--worker", "me")["task"]
+    claimed = script.cli(3, "task", "claim", "-q", "mail", "--worker", "me")["task"]
     assert (claimed["uuid"], claimed["worker"]) == (task["uuid"], "me")
-    assert script.cli(1, "get-task", "--uuid", task["uuid"])["task"] == claimed
+    assert script.cli(1, "task", "get", "--uuid", task["uuid"])["task"] == claimed
     wait_for(lambda: "node 2 has exited" in script.text(), "a word on the end of node 2")
 
     script.interrupt()
@@ -147,12 +147,12 @@ def test_three_nodes_until_interrupted(run):
     # The next start has the same data on all three nodes; --fresh deletes it.
     script = run()
     script.wait_ready()
-    assert script.cli(2, "get-task", "--uuid", task["uuid"])["task"] == claimed
+    assert script.cli(2, "task", "get", "--uuid", task["uuid"])["task"] == claimed
     script.process.terminate()
     assert script.wait() == 0, script.text()
     script = run("--fresh")
     script.wait_ready()
-    assert script.cli(2, "get-queues")["total_task_count"] == 0
+    assert script.cli(2, "queue", "names")["total_task_count"] == 0
     script.interrupt()
     assert script.wait() == 0, script.text()
 

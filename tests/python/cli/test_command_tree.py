@@ -1,4 +1,4 @@
-"""The noun-verb commands: their released spellings, and the verbs that have none."""
+"""The noun-verb commands, and their confirmations."""
 
 import base64
 import json
@@ -8,88 +8,16 @@ import re
 import subprocess
 
 import pytest
-from servers import BINARY, PATIENCE, Server, environment
+from servers import BINARY, PATIENCE, environment
 from test_cli import FAILED, USAGE, Cli
 from test_cli_incidents import until
 
 TASK = "01900000-0000-7000-8000-000000000001"
-JOIN = "01900000-0000-7000-8000-000000000002"
-
-# Each released command, its documented spelling, its arguments and its exit code. Independent of the table in the source.
-SCRIPT = [
-    ("submit-task", "task submit", f"-q mail --uuid {TASK} --run night --payload hello", 0),
-    ("submit-task", "task submit", f"-q sums --uuid {JOIN} --after {TASK} --run night", 0),
-    ("submit-task", "task submit", "--priority high", USAGE),
-    ("get-task", "task get", TASK, 0),
-    ("get-parts", "task parts", JOIN, 0),
-    ("list-tasks", "task list", "-q mail", 0),
-    ("next-task", "task claim", "-q mail --worker one", 0),
-    ("extend-task", "task extend", f"{TASK} --timeout 60", 0),
-    ("fail-task", "task fail", f"{TASK} --message no --retry-after -1", 0),
-    ("requeue-tasks", "task requeue-many", "-q mail --everything", 0),
-    ("update-tasks", "task update-many", "-q mail --everything --priority 2", 0),
-    ("update-task", "task update", f"{TASK} --priority 3", 0),
-    ("next-tasks", "task claim-many", "-q mail --max-tasks 5", 0),
-    ("get-queues", "queue names", "", 0),
-    ("get-queue-task-counts", "queue counts", "", 0),
-    ("get-queue-and-state-counts", "queue counts --by-state", "", 0),
-    ("get-task-state-counts", "queue counts --by-state", "-q mail", 0),
-    ("complete-task", "task complete", TASK, 0),
-    ("complete-task", "task complete", TASK, FAILED),
-    ("get-task-history", "task history", TASK, 0),
-    ("runs", "runs list", "nig", 0),
-    ("get-run", "runs get", "night", 0),
-    ("get-run", "runs get", "day", FAILED),
-    ("cancel-task", "task cancel", JOIN, 0),
-    ("cancel-run", "runs cancel", "night", 0),
-    ("submit-tasks", "task submit-many", "", 0),
-    ("complete-tasks", "task complete-many", "", USAGE),
-    ("cancel-tasks", "task cancel-many", "", USAGE),
-    ("cancel-tasks", "task cancel-many", "-q bulk", USAGE),
-    ("cancel-tasks", "task cancel-many", "-q bulk --everything", 0),
-    ("timeout", "task sweep-timeouts", "", 0),
-    ("mark", "stats annotate", "deployed", 0),
-    ("figures", "stats queues", "-q mail", 0),
-    ("history", "stats history", "-q unknown", FAILED),
-    ("workers", "worker stats", "-q mail", 0),
-    ("schedule put", "schedule set", "nightly --cron @yearly -q reports", 0),
-    ("schedule run", "schedule trigger", "nightly", 0),
-    ("limit set", "limit create", "sms --amount 1", 0),
-    ("limit remove", "limit delete", "sms", 0),
-]
 
 
 @pytest.fixture
 def cli(server):
     return Cli(server.port)
-
-
-def run(server, words, stdin=b""):
-    command = [BINARY, *words.split(), "--address", f"127.0.0.1:{server.port}"]
-    return subprocess.run(command, input=stdin, capture_output=True, timeout=PATIENCE, env=environment(), check=False)
-
-
-def fields(value):
-    """The names of all fields, without the values, which include times and random ids."""
-    if isinstance(value, dict):
-        return {name: fields(inner) for name, inner in value.items()}
-    return [fields(inner) for inner in value[:1]] if isinstance(value, list) else type(value).__name__
-
-
-def test_released_and_documented_spellings_behave_alike(server, tmp_path):
-    (tmp_path / "other").mkdir()
-    other = Server(tmp_path / "other")
-    try:
-        for released, documented, arguments, code in SCRIPT:
-            stdin = b'{"queue": "bulk"}\n' if released == "submit-tasks" else b"{"
-            old = run(server, f"{released} {arguments} --format json", stdin)
-            new = run(other, f"{documented} {arguments} -o json", stdin)
-            assert (old.returncode, new.returncode) == (code, code), (old, new)
-            if released not in ("figures", "workers"):  # Statistics are collected asynchronously.
-                assert fields(json.loads(old.stdout or "null")) == fields(json.loads(new.stdout or "null")), released
-            assert run(server, f"{released} --help").returncode == 0
-    finally:
-        other.stop()
 
 
 def submit(cli, *options):
@@ -271,8 +199,8 @@ def run_json(cli, *words):
     return json.loads(subprocess.run(command, capture_output=True, env=environment(), check=False).stdout)
 
 
-@pytest.mark.parametrize("words", ["cancel-tasks -q mail --everything", "cancel-run night", "dead purge -q mail"])
-def test_released_commands_never_ask(cli, words):
+@pytest.mark.parametrize("words", ["task cancel-many -q mail --everything --yes", "runs cancel night --yes", "dead purge -q mail"])
+def test_confirmed_commands_and_the_purge_of_one_queues_dead_tasks_do_not_ask(cli, words):
     submit(cli, "--run", "night")
     code, shown = at_terminal(cli, b"n\n", *words.split())
     assert code == 0 and "[y/N]" not in shown, shown

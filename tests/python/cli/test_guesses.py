@@ -97,7 +97,7 @@ def test_backoff_changes_only_in_the_named_parts(sh):
         assert backoff(f"{command} --retry-initial 7s") == expected
         assert backoff(f"{command} --backoff fixed") == {**expected, "factor_percent": 100}
         assert backoff(f"{command} --backoff 0") is None
-    sh.text("submit-task --retry-cap 1h", code=USAGE)
+    sh.text("task submit --retry-cap 1h", code=USAGE)
     sh.text("task submit --backoff 1s --backoff-delay 2s", code=USAGE)
     shown = sh.text("schedule update --help")
     assert "[default" not in shown and "--delay" not in shown

@@ -18,12 +18,12 @@ def cli(start, clock):
 
 def submit(cli, queue, *more, **metadata):
     pairs = [part for pair in metadata.items() for part in ("--metadata", "=".join(pair))]
-    return cli.task("submit-task", "-q", queue, *pairs, *more)["uuid"]
+    return cli.task("task", "submit", "-q", queue, *pairs, *more)["uuid"]
 
 
 def claim(cli, queue):
     """The uuid of the next task; none if there is none."""
-    task = cli.task("next-task", "-q", queue, "--worker", "me")
+    task = cli.task("task", "claim", "-q", queue, "--worker", "me")
     return task and task["uuid"]
 
 
@@ -48,7 +48,7 @@ def work(cli, queue, script, *options):
 
 
 def is_over(cli, task):
-    return cli.json("get-task", task)["is_archived"]
+    return cli.json("task", "get", task)["is_archived"]
 
 
 def test_each_customer_has_an_amount_of_its_own(cli):
@@ -56,16 +56,16 @@ def test_each_customer_has_an_amount_of_its_own(cli):
     acme = [submit(cli, "exports", customer="acme") for _ in range(3)]
     globex = submit(cli, "exports", customer="globex")
     assert [claim(cli, "exports") for _ in range(4)] == [*acme[:2], globex, None]
-    why = said(cli, "get-task", acme[2])
+    why = said(cli, "task", "get", acme[2])
     assert " for `exports` of acme: needs 1, 0 of 2 remaining; capacity is released when an in-flight task ends" in why
     none = subprocess.run(
-        [BINARY, "next-task", "-q", "exports", *cli.address], capture_output=True, check=False, env=environment()
+        [BINARY, "task", "claim", "-q", "exports", *cli.address], capture_output=True, check=False, env=environment()
     )
     assert b"no remaining capacity in limit `exports` of acme" in none.stderr
     listed = said(cli, "limit", "list", "exports").splitlines()
     assert listed[0] == "exports: 2 at a time for each customer, in exports"
     assert [line.split()[:5] for line in listed[2:]] == [["acme", "2", "2", "0", "1"], ["globex", "2", "1", "0", "0"]]
-    cli.run("complete-task", acme[0])
+    cli.run("task", "complete", acme[0])
     assert claim(cli, "exports") == acme[2]
     cli.run("limit", "remove", "exports")
     cli.run("limit", "list", "exports", code=FAILED)
@@ -87,15 +87,15 @@ def test_tokens_are_reserved_and_then_corrected(cli):
     large = submit(cli, "chat", "--cost", "tokens=8000", org="acme")
     small = submit(cli, "chat", "--cost", "tokens=10", org="acme")
     assert (claim(cli, "chat"), claim(cli, "chat")) == (first, None)
-    why = said(cli, "get-task", small)
+    why = said(cli, "task", "get", small)
     assert " for `org` of acme: needs 10 tokens, 1,000 of 10,000 remaining" in why
     assert f"task {large} is first in line, and needs 8,000" in why
-    done = said(cli, "complete-task", first, "--used", "tokens=1500")
+    done = said(cli, "task", "complete", first, "--used", "tokens=1500")
     assert "costs:             9,000 tokens" in done
     assert "used:              1,500 tokens" in done
     assert (claim(cli, "chat"), claim(cli, "chat")) == (large, small)
     assert uses(cli, "org")["acme"]["spent"] == 1500
-    refused = cli.run("submit-task", "-q", "chat", "--metadata", "org=acme", "--cost", "tokens=10001", code=FAILED)
+    refused = cli.run("task", "submit", "-q", "chat", "--metadata", "org=acme", "--cost", "tokens=10001", code=FAILED)
     assert b"10001 tokens" in refused.stderr
     assert b"10000" in refused.stderr
 
@@ -103,11 +103,11 @@ def test_tokens_are_reserved_and_then_corrected(cli):
 def test_many_tasks_say_what_they_cost(cli):
     cli.run("limit", "set", "pages", "-q", "scans", "--unit", "pages", "--amount", "100", "--per", "1h")
     lines = b'{"queue": "scans", "costs": {"pages": 20}}\n{"queue": "scans", "costs": {"pages": "30"}}\n'
-    tasks = cli.json("submit-tasks", stdin=lines)["tasks"]
+    tasks = cli.json("task", "submit-many", stdin=lines)["tasks"]
     assert [task["costs"] for task in tasks] == [{"pages": 20}, {"pages": 30}]
-    assert len(cli.json("next-tasks", "-q", "scans", "--max-tasks", "5")["tasks"]) == 2
+    assert len(cli.json("task", "claim-many", "-q", "scans", "--max-tasks", "5")["tasks"]) == 2
     ends = "".join(json.dumps({"uuid": task["uuid"], "used": {"pages": 7}}) + "\n" for task in tasks)
-    cli.run("complete-tasks", stdin=ends.encode())
+    cli.run("task", "complete-many", stdin=ends.encode())
     assert uses(cli, "pages")[""]["spent"] == 14
 
 
@@ -116,12 +116,12 @@ def test_a_429_pauses_a_limit_and_uses_up_no_attempt(cli, clock):
     limited = submit(cli, "ask", "--max-attempts", "1")
     other = submit(cli, "agents")
     claim(cli, "ask")
-    failure = ["fail-task", limited, "--retry-after", "10m", "--pause-limit", "openai", "--not-tried"]
+    failure = ["task", "fail", limited, "--retry-after", "10m", "--pause-limit", "openai", "--not-tried"]
     assert cli.task(*failure)["current_state"] == "submitted"
     assert claim(cli, "agents") is None
-    assert "`openai` is paused until" in said(cli, "get-task", other)
+    assert "`openai` is paused until" in said(cli, "task", "get", other)
     clock.advance(600)
-    assert cli.task("next-task", "-q", "agents", "--wait-ms", "30s")["uuid"] == other
+    assert cli.task("task", "claim", "-q", "agents", "--wait-ms", "30s")["uuid"] == other
     submit(cli, "agents")
     cli.run("limit", "pause", "openai", "--for", "1h", "--reason", "the bill is open")
     assert "paused until" in said(cli, "limit", "list", "openai")
@@ -134,7 +134,7 @@ def test_a_429_pauses_a_limit_and_uses_up_no_attempt(cli, clock):
 def test_resuming_a_limit_ends_the_pause_that_a_worker_asked_for(cli):
     cli.run("limit", "set", "openai", "-q", "ask")
     tasks = [submit(cli, "ask") for _ in range(2)]
-    cli.run("fail-task", claim(cli, "ask"), "--retry-after", "1h", "--pause-limit", "openai")
+    cli.run("task", "fail", claim(cli, "ask"), "--retry-after", "1h", "--pause-limit", "openai")
     assert claim(cli, "ask") is None
     cli.run("limit", "resume", "openai")
     assert claim(cli, "ask") == tasks[1]
@@ -150,7 +150,7 @@ def test_a_limit_that_nobody_knows_is_named(cli):
     cli.run("limit", "set", "openai", "-q", "ask")
     for name, told in [("opnai", b"limit `opnai` does not exist"), ("openai", b"")]:
         submit(cli, "ask")
-        failed = cli.run("fail-task", claim(cli, "ask"), "--retry-after", "1h", "--pause-limit", name)
+        failed = cli.run("task", "fail", claim(cli, "ask"), "--retry-after", "1h", "--pause-limit", name)
         assert told in failed.stderr
         assert bool(told) == bool(failed.stderr)
 
@@ -159,7 +159,7 @@ def test_a_program_reports_what_it_used(cli):
     cli.run("limit", "set", "answers", "-q", "answers", "--unit", "tokens", "--amount", "100", "--per", "1h")
     task = submit(cli, "answers", "--cost", "tokens=90", "--keep-result")
     with work(cli, "answers", """echo '{"used": {"tokens": 12}}' > "$CORNDOGS_TASK_REPORT"; printf 42"""):
-        assert said(cli, "get-task", task, "--wait", "30s").strip() == "42"
+        assert said(cli, "task", "get", task, "--wait", "30s").strip() == "42"
     assert uses(cli, "answers")[""]["spent"] == 12
 
 
@@ -182,7 +182,7 @@ def test_a_program_pauses_a_limit(cli):
         until(lambda: uses(cli, "maps")[""]["paused_until"])
         worker.terminate()
         assert b"0 completed, 1 failed" in worker.stderr.read()
-    failed = cli.task("get-task", task)
+    failed = cli.task("task", "get", task)
     assert (failed["current_state"], failed["last_error"]) == ("submitted", "429")
 
 
@@ -194,10 +194,10 @@ def test_what_a_killed_worker_held_comes_back(cli, clock):
         assert claim(cli, "single") is None
         worker.kill()
     clock.advance(600)
-    again = cli.task("next-task", "-q", "single", "--wait-ms", "30s")["uuid"]
+    again = cli.task("task", "claim", "-q", "single", "--wait-ms", "30s")["uuid"]
     assert again == first
     assert claim(cli, "single") is None
-    cli.run("complete-task", first)
+    cli.run("task", "complete", first)
     assert claim(cli, "single") == second
 
 
@@ -206,10 +206,10 @@ def test_an_order_names_the_task_that_must_end_first(cli):
     first, second = (submit(cli, "ledger", account="7") for _ in range(2))
     other = submit(cli, "ledger", account="8")
     assert [claim(cli, "ledger") for _ in range(3)] == [first, other, None]
-    why = said(cli, "get-task", second)
+    why = said(cli, "task", "get", second)
     assert f"tasks with account=7 are processed sequentially: {first} (claimed by me) must finish first" in why
-    cli.run("fail-task", first, "--retry-after", "1h")
-    assert f"{first} (retrying) must finish first" in said(cli, "get-task", second)
+    cli.run("task", "fail", first, "--retry-after", "1h")
+    assert f"{first} (retrying) must finish first" in said(cli, "task", "get", second)
     assert "order_by: account" in said(cli, "queue", "get", "ledger")
     cli.run("queue", "set", "ledger", "--order-by", "")
     assert claim(cli, "ledger") == second
@@ -230,11 +230,11 @@ def test_customers_take_turns_by_their_weights(cli):
 def test_a_queue_is_paused_for_a_time(cli, clock):
     task = submit(cli, "otp")
     assert "provider is down" in said(cli, "queue", "pause", "otp", "--for", "10m", "--reason", "provider is down")
-    why = said(cli, "get-task", task)
+    why = said(cli, "task", "get", task)
     assert "its queue is paused until" in why
     assert "provider is down" in why
     clock.advance(600)
-    assert cli.task("next-task", "-q", "otp", "--wait-ms", "30s")["uuid"] == task
+    assert cli.task("task", "claim", "-q", "otp", "--wait-ms", "30s")["uuid"] == task
 
 
 @pytest.mark.parametrize(
@@ -253,8 +253,8 @@ def test_a_queue_is_paused_for_a_time(cli, clock):
         ("limit pause nobody --for 5s", FAILED, "limit not found"),
         ("limit remove nobody", FAILED, "limit not found"),
         ("queue set turns --fair", FAILED, "group_by"),
-        ("fail-task u --pause-limit org", USAGE, "--retry-after"),
-        ("submit-task --cost 5000", USAGE, "tokens=5000"),
+        ("task fail u --pause-limit org", USAGE, "--retry-after"),
+        ("task submit --cost 5000", USAGE, "tokens=5000"),
     ],
 )
 def test_a_mistake_is_named_with_the_way_out(cli, command, code, words):

@@ -29,7 +29,7 @@ def shown(shop: Shop, *uuids: str) -> str:
 
 
 def test_operator_deletes_the_logs_of_a_task_and_then_of_its_queue(server: Server, tmp_path: Path) -> None:
-    shop, uuids = Shop(server.port, tmp_path).wait_for_version(11), []
+    shop, uuids = Shop(server.port, tmp_path), []
     for _ in range(3):
         shop.call("SubmitTask", queue="q")
         uuids.append(shop.call("GetNextTask", queue="q")["task"]["uuid"])
@@ -51,7 +51,7 @@ def test_operator_deletes_the_logs_of_a_task_and_then_of_its_queue(server: Serve
 
 @pytest.mark.parametrize("owner", ["task", "queue"])
 def test_errors_are_erased_in_dead_retrying_and_archived_tasks(server: Server, tmp_path: Path, owner: str) -> None:
-    shop, uuids = Shop(server.port, tmp_path).wait_for_version(11), []
+    shop, uuids = Shop(server.port, tmp_path), []
     for retry_after, then in ((-1, None), (3600, None), (-1, "CancelTask")):
         shop.call("SubmitTask", queue="q")
         uuids.append(fail(shop, retry_after))
@@ -71,7 +71,7 @@ def test_errors_are_erased_in_dead_retrying_and_archived_tasks(server: Server, t
 
 
 def test_deletion_fails_if_the_cluster_version_leaves_an_error(start: Callable[..., Server], tmp_path: Path) -> None:
-    shop = Shop(start("--hold-version", "10").port, tmp_path).wait_for_version(10)
+    shop = Shop(start("--hold-version", "10").port, tmp_path)
     uuid = shop.call("SubmitTask", queue="q")["task"]["uuid"]
     shop.run("task", "delete-logs", uuid)
     fail(shop)
@@ -79,7 +79,7 @@ def test_deletion_fails_if_the_cluster_version_leaves_an_error(start: Callable[.
 
 
 def test_copies_in_schedules_and_pauses_are_erased(server: Server, tmp_path: Path) -> None:
-    shop = Shop(server.port, tmp_path).wait_for_version(11)
+    shop = Shop(server.port, tmp_path)
     shop.run("limit", "set", "api", "-q", "q", "--amount", "5")
     shop.run("schedule", "set", "nightly", "--cron", "@yearly", "-q", "q")
     shop.run("schedule", "run", "nightly")
@@ -93,7 +93,7 @@ def test_copies_in_schedules_and_pauses_are_erased(server: Server, tmp_path: Pat
 
 
 def test_step_failure_is_erased_once_no_replay_needs_it(server: Server, tmp_path: Path) -> None:
-    shop = Shop(server.port, tmp_path).wait_for_version(11)
+    shop = Shop(server.port, tmp_path)
     shop.call("SetQueue", queue="q", payloadRetention=3600)
     uuid = shop.call("SubmitTask", queue="q")["task"]["uuid"]
     lease = {"uuid": uuid, "attempt": shop.call("GetNextTask", queue="q")["task"]["attempt"]}
@@ -117,7 +117,7 @@ def test_secret_reaches_no_webhook_and_leaves_the_incidents_of_every_node(tmp_pa
         cluster = Cluster(tmp_path, "--notify-url", webhook.url, clock=clock)
         try:
             leader = cluster.leader()
-            shops = [Shop(port, tmp_path).wait_for_version(11) for port in cluster.ports]
+            shops = [Shop(port, tmp_path) for port in cluster.ports]
             follower, uuids = shops[leader - 1], []
             for message in (f"bad password {SECRET}", f"bad password {SECRET}", "no route"):
                 follower.call("SubmitTask", queue="q")

@@ -61,9 +61,7 @@ class Node(Cli):
 
 @pytest.fixture
 def node(start, clock):
-    node = Node(start(clock=clock).port)
-    until(lambda: node.json("cluster", "status")["cluster_version"] >= 5)
-    return node
+    return Node(start(clock=clock).port)
 
 
 def test_worker_on_a_misspelt_queue_is_listed_and_explains_the_backlog(node, clock):

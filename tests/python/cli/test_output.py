@@ -1,4 +1,4 @@
-"""Scripts get the lines of every release and unchanged values, and terminals get no control characters."""
+"""Scripts get the default states and unchanged values, and terminals get no control characters."""
 
 import contextlib
 import json
@@ -33,32 +33,34 @@ def on_terminal(sh: Shell, line: str) -> str:
     return shown.decode().replace("\r\n", "\n")
 
 
-def test_released_lines_are_printed_except_on_a_terminal(sh: Shell) -> None:
+def test_default_states_are_printed_except_on_a_terminal(sh: Shell) -> None:
     finished, dead, running, scheduled = completed(sh, ""), sh.failed("502", -1), sh.submit(), sh.submit("--delay 9h")
     sh("task claim -q mail")
-    sh("schedule put nightly --cron @yearly -q reports")
+    sh("schedule set nightly --cron @yearly -q reports")
     for line, expected in {
-        f"task get {scheduled}": {"current_state": "submitted", "auto_target_state": "submitted-working", "is_delayed": "true"},
-        f"task get {running}": {"current_state": "submitted-working", "is_in_flight": "true"},
-        f"task get {finished}": {"current_state": "completed", "is_archived": "true"},
-        f"task get {dead}": {"current_state": "dead", "to_run_again": f"corndogs task requeue {dead}"},
+        f"task get {scheduled}": {"current_state": "submitted", "auto_target_state": "submitted-working"},
+        f"task get {running}": {"current_state": "submitted-working"},
+        f"task get {finished}": {"current_state": "completed"},
+        f"task get {dead}": {"current_state": "dead"},
         "task submit -q other": {"current_state": "submitted", "auto_target_state": "submitted-working"},
-        "queue set mail --concurrency 3 --rate-limit 10/s": {"max_in_flight": "3", "max_claims_per_s": "10"},
-        "queue get mail": {"max_in_flight": "3", "in_flight": "1", "delayed": "1"},
-        "overview": {"in flight": "1", "delayed": "1"},
         "schedule get nightly": {"states": "submitted"},
     }.items():
         assert expected.items() <= fields(sh.text(line)).items(), line
         assert expected.keys().isdisjoint(fields(on_terminal(sh, line))), line
 
 
-def test_terminal_shows_arguments_first_and_one_word_for_each_action(sh: Shell) -> None:
-    dead, uuid = sh.failed("502", -1), sh.submit("--function send --payload [7] --metadata tenant=a")
+def test_terminal_shows_arguments_first_and_the_status(sh: Shell) -> None:
+    uuid = sh.submit("--function send --payload [7] --metadata tenant=a")
     assert list(fields(on_terminal(sh, f"task get {uuid}")))[:5] == ["uuid", "queue", "status", "function", "payload"]
-    for line, released, word in [(f"task get {dead}", "to_retry", "to_requeue"), ("task list", "labels", "metadata")]:
-        piped, shown = sh.text(line), on_terminal(sh, line)
-        assert (released in piped, word in piped, released in shown, word in shown) == (True, False, False, True)
     assert fields(on_terminal(sh, f"task cancel {uuid}"))["status"] == "canceled"
+
+
+def test_pipes_and_terminals_get_the_same_names_and_reasons(sh: Shell) -> None:
+    dead, scheduled = sh.failed("502", -1), sh.submit("--delay 9h --metadata tenant=a")
+    for read in [sh.text, lambda line: on_terminal(sh, line)]:
+        assert fields(read(f"task get {dead}"))["to_requeue"] == f"corndogs task requeue {dead}"
+        assert fields(read(f"task get {scheduled}"))["waits"].startswith("it is ")
+        assert "metadata" in read("task list").split()
 
 
 def test_fields_of_a_requeued_and_completed_task_are_explained_only_on_a_terminal(sh: Shell) -> None:

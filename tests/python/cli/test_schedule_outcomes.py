@@ -5,7 +5,6 @@ import urllib.request
 
 import pytest
 from servers import PATIENCE
-from test_cli import FAILED
 from test_cli_incidents import until
 from test_on_call import Node
 
@@ -19,9 +18,7 @@ def server(start, clock):
 
 @pytest.fixture
 def node(server):
-    node = Node(server.port)
-    until(lambda: node.json("cluster", "status")["cluster_version"] >= 6)
-    return node
+    return Node(server.port)
 
 
 def schedule(node):
@@ -81,11 +78,3 @@ def test_pause_and_resume_can_be_repeated_with_their_idempotency_key(node):
         for _ in range(2):
             node.run("schedule", *command, "report", "--idempotency-key", f"key-{number}")
             assert schedule(node)["paused"] == (command != ["resume"])
-
-
-def test_only_intervals_that_are_plain_cron_work_before_cluster_version_6(start):
-    node = Node(start("--hold-version", "5").port)
-    assert b"cluster version 6" in node.run("schedule", "set", "report", "--every", "90m", code=FAILED).stderr
-    node.run("schedule", "set", "report", "--every", "30m")
-    node.run("schedule", "trigger", "report")
-    assert "last_success" not in node.text("schedule", "get", "report")

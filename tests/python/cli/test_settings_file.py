@@ -345,16 +345,6 @@ def test_writes_are_ordered_so_that_keys_never_cross(sh: Settings) -> None:
     assert (sh.queue("q")["group_by"], list(sh.limits())) == ("user", ["by-user"])
 
 
-def test_settings_of_later_cluster_versions_are_rejected(start: Any) -> None:
-    sh = Settings(start("--hold-version", "5").port)
-    valid = "[queue.a]\nmax-attempts = 1\ndue-order = false\n"
-    for table in ["[queue.q]\ntime-limit = 5", "[queue.q]\nrate-limit = '5/m'", "[schedule.s]\nevery = '7m'"]:
-        error = sh.apply(valid + table, code=USAGE)
-        assert re.search(r"line [45]: .*cluster version", error), error
-    assert "[queue" not in sh.export()
-    sh.apply(valid)
-
-
 def test_prune_needs_confirmation_and_keeps_what_is_not_the_files(sh: Settings, server: Server, tmp_path: Path) -> None:
     sh.apply(SAMPLE + "[queue.kept]\nrate-limit = '5/s'")
     call(server, "PutSchedule", {"name": "shop.sync", "cron": "@yearly", "task": {"metadata": {"app": "shop"}}})

@@ -81,18 +81,13 @@ def test_renamed_schedule_exists_before_its_predecessor_is_deleted(server: Serve
     assert [record["call"] for record in records] == ["PutSchedule", "PutSchedule", "DeleteSchedule"]
 
 
-def test_apply_waits_for_the_server_and_then_for_its_cluster_version(start: Any, tmp_path: Path) -> None:
-    server = start("--hold-version", "8")
+def test_apply_waits_for_the_server(server: Server, tmp_path: Path) -> None:
     server.stop()
     (file := tmp_path / "file").write_text("[queue.q]\ntime-limit = 5")
     command = [BINARY, "settings", "apply", file, "--wait", "5m", "--port", str(server.port)]
     with open(tmp_path / "log", "wb") as log, subprocess.Popen(command, stderr=log, env=environment()) as apply:
         try:
             until(lambda: "retrying" in (tmp_path / "log").read_text())
-            server.start_again()
-            until(lambda: "cluster version" in (tmp_path / "log").read_text())
-            server.stop()
-            server.options = ()
             server.start_again()
             assert apply.wait(PATIENCE) == DONE
         finally:

@@ -29,24 +29,12 @@ def test_pruning_follows_who_declared_a_schedule_and_not_its_name(server: Server
     sh("schedule pause weekly")
     sh("schedule set billing.nightly --cron @daily --metadata app=billing")
     assert "over from an application" in sh.apply("[schedule.taken]\ncron = '@yearly'\n[schedule.old-client]\ncron = '@daily'")
-    # As the command line and the dashboard of 0.6.0 pause it.
+    # A plain client pauses it by storing it again.
     task = call(server, "GetSchedule", {"name": "old-client"})["schedule"]["task"]
     call(server, "PutSchedule", {"name": "old-client", "cron": "@daily", "task": task, "paused": True})
     assert "metadata.app" in sh.export()
     assert "Declared by applications, and kept:\n    [schedule.edited]\n    [schedule.weekly]" in sh.apply(OTHER, "--prune --yes")
     assert schedules(sh) == ["edited", "weekly"]
-
-
-def test_schedules_of_earlier_releases_are_treated_as_before(start: Any) -> None:
-    server = start("--hold-version", "9")
-    for name in "shop.sync", "plain":
-        call(server, "PutSchedule", {"name": name, "cron": "@daily", "task": {"metadata": {"app": "shop"}}})
-    server.stop()
-    sh = Settings(start(home=server.home).port)
-    until(lambda: sh("cluster status")["cluster_version"] >= 10)
-    sh("schedule pause plain")
-    sh.apply(OTHER, "--prune --yes")
-    assert schedules(sh) == ["shop.sync"]
 
 
 def test_file_ends_only_the_pause_that_a_file_began(sh: Settings) -> None:

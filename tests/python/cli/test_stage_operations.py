@@ -32,9 +32,7 @@ class Pipeline(Shell, Node):
 
 @pytest.fixture
 def sh(start, clock):
-    pipeline = Pipeline(start(clock=clock).port)
-    until(lambda: "stages" in pipeline.call("ListTasks").get("capabilities", []))
-    return pipeline
+    return Pipeline(start(clock=clock).port)
 
 
 def test_paused_state_is_listed_until_it_is_resumed_or_its_queue_deleted(sh):

@@ -22,10 +22,6 @@ class Shop(Node):
         super().__init__(port)
         self.home = home
 
-    def wait_for_version(self, version: int = 9) -> "Shop":
-        until(lambda: self.json("cluster", "status")["cluster_version"] >= version)
-        return self
-
     @contextlib.contextmanager
     def background(self, name: str, *words: str, **variables: str) -> Iterator[subprocess.Popen[bytes]]:
         env = environment(CORNDOGS_ADDRESS=self.address[1], **variables)
@@ -67,7 +63,7 @@ def stop(worker: subprocess.Popen[bytes]) -> None:
 
 @pytest.fixture
 def shop(server: Server, tmp_path: Path) -> Shop:
-    return Shop(server.port, tmp_path).wait_for_version()
+    return Shop(server.port, tmp_path)
 
 
 def test_each_attempt_is_shown_under_its_outcome_and_output_still_reaches_the_worker(shop: Shop) -> None:
@@ -112,7 +108,7 @@ def test_without_the_option_stdout_is_inherited_and_a_time_limit_reports_stderr(
 
 
 def test_queues_time_limit_is_named_counted_and_reports_stderr(shop: Shop) -> None:
-    shop.wait_for_version(10).call("SetQueue", queue="q", timeLimit=1)
+    shop.call("SetQueue", queue="q", timeLimit=1)
     uuid = shop.submit("q", maxAttempts=1)
     with shop.worker("--logs failed", f"echo connecting >&2; {HANG}") as worker:
         until(lambda: "errorDetails" in shop.ended(uuid, "dead"), "the details")
@@ -199,7 +195,7 @@ def test_100_concurrent_programs_have_no_mixed_line(shop: Shop) -> None:
 def test_follow_continues_through_a_failover_and_later_attempts(cluster: Cluster, tmp_path: Path) -> None:
     leader = cluster.leader()
     ports = cluster.ports[leader:] + cluster.ports[:leader]
-    shop = Shop(ports[0], tmp_path).wait_for_version()
+    shop = Shop(ports[0], tmp_path)
     uuid = shop.submit("q", maxAttempts=2)
     shop.address = ["--address", ",".join(f"127.0.0.1:{port}" for port in ports)]
     script = f"echo begin $CORNDOGS_TASK_ATTEMPT; {wait_for_file('go')}; echo end $CORNDOGS_TASK_ATTEMPT; exit 1"

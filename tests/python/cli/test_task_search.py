@@ -103,8 +103,3 @@ def test_delivered_notification_is_no_deleted_payload(server):
     node.submit("corndogs.notifications")
     node.complete("corndogs.notifications", 1)
     assert b"could not be searched" not in node.run("task", "search", "4711", code=FAILED).stderr
-
-
-def test_released_spelling_still_lists_a_queue_named_search(server):
-    uuid = Shop(server).submit(queue="search")
-    assert uuids(Cli(server.port), "tasks", "search") == [uuid]

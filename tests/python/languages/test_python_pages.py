@@ -130,7 +130,7 @@ def test_questions(project):
         task = ask(42)
         [asked] = app.client.parts(task)
         corndogs = os.environ["CORNDOGS_BIN"]
-        subprocess.run([corndogs, "complete-task", asked.uuid, "--result", "yes"], check=True, stdout=subprocess.DEVNULL)
+        subprocess.run([corndogs, "task", "complete", asked.uuid, "--result", "yes"], check=True, stdout=subprocess.DEVNULL)
         print(app.result(task, timeout=timedelta(minutes=1)))
     """) == "refunded 42\n"
 

@@ -62,7 +62,7 @@ def does_a_task(home, corndogs, variables):
         submit = [*corndogs, "submit-task", "-q", "mail", "--payload", "hello", "--keep-result", "--format", "json"]
         uuid = json.loads(run(*submit, env={**variables, **address}))["task"]["uuid"]
         worker = subprocess.Popen([*corndogs, "work", "-q", "mail", "--", "cat"], env={**variables, **address})
-        assert "hello" in run(*corndogs, "get-task", uuid, "--wait", "30s", env={**variables, **address})
+        assert "hello" in run(*corndogs, "task", "get", uuid, "--wait", "30s", env={**variables, **address})
         worker.terminate()
         assert worker.wait(PATIENCE) == 0
     finally:

@@ -45,15 +45,10 @@ def parts(binary: Path) -> dict[str, str]:
     root = describe(binary)
     commands = dict(walk(root))
     shared = _shared_rows(commands.values())
-    spellings = [
-        (markup.code(f"corndogs {spelling['old']}"), _replacement(f"corndogs {spelling['new']}", commands))
-        for spelling in sorted(root["released_spellings"], key=lambda spelling: spelling["old"])
-    ]
     return {
         "overview": _subcommands("corndogs", root),
         "shared": markup.table(["Option", "Description", "Default"], shared.values()),
         "commands": markup.blocks(*(_section(name, command, shared) for name, command in list(commands.items())[1:])),
-        "spellings": markup.table(["Earlier spelling", "Current command"], spellings),
     }
 
 
@@ -136,10 +131,3 @@ def _row(arg: Argument) -> Row:
     default = markup.prose(described_default) or markup.codes(value for value in arg["defaults"] if value)
     spelling = markup.code(" ".join([", ".join(flags), *arg["value_names"]]).strip())
     return spelling, " ".join(filter(None, notes)), "required" if arg["required"] else default
-
-
-def _replacement(line: str, commands: dict[str, Command]) -> str:
-    name = line.partition(" -")[0]
-    if name not in commands:
-        raise SourceError(f"a released spelling leads to `{line}`, which is not a command")
-    return f"[`{line}`](#{anchor(name)})"

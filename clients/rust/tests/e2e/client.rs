@@ -282,7 +282,12 @@ async fn a_row_of_an_outbox_is_the_same_request_as_a_submit() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, line.to_string()).unwrap();
         let relayed = std::process::Command::new(crate::common::built("corndogs"))
-            .args(["submit-tasks", "-a", &cluster.nodes[0].grpc.to_string()])
+            .args([
+                "task",
+                "submit-many",
+                "-a",
+                &cluster.nodes[0].grpc.to_string(),
+            ])
             .stdin(file.reopen().unwrap())
             .output();
         assert!(relayed.as_ref().unwrap().status.success(), "{relayed:?}");

@@ -15,7 +15,6 @@ use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::status_counts::StatusCounts;
 use crate::cli::output::stored_bytes;
 use crate::cli::output::table::{format_paragraph, format_table, header_row, remove_empty_columns};
-use crate::cli::output::terminal::add_script_fields;
 use crate::cli::output::text_format::{format_pairs, group_digits};
 use crate::cli::output::time_format::format_short_time;
 use crate::proto::cluster::StatusRequest;
@@ -165,14 +164,6 @@ fn format_overview(
     });
     let mut sums = vec![("queues", response.queue_count.to_string())];
     sums.extend(total.pairs());
-    let counts = [
-        ("in flight", response.in_flight),
-        ("delayed", response.delayed - response.blocked),
-    ];
-    add_script_fields(
-        &mut sums,
-        counts.map(|(name, count)| (name, count.to_string())),
-    );
     let archived = response.archive.as_ref().filter(|status| status.tasks > 0);
     sums.extend(archived.map(|status| ("archived", format_archive(status))));
     sums.extend(storage_pairs(response));

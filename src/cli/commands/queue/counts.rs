@@ -41,9 +41,6 @@ pub struct CountTasks {
     /// Count only the tasks in this queue, by state.
     #[arg(short, long)]
     queue: Option<String>,
-    /// Set by the released spelling `get-task-state-counts`, which requires a queue.
-    #[arg(long, hide = true, requires = "queue")]
-    require_queue: bool,
     #[command(flatten)]
     client: ClientFlags,
 }

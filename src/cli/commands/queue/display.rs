@@ -7,7 +7,6 @@ use corndogs_protocol::queue_settings::{SCALARS, Scalar, Unit};
 use corndogs_server::api::monitoring::archive_status::format_bytes;
 
 use crate::cli::commands::limit::queue_limits;
-use crate::cli::output::terminal::add_script_fields;
 use crate::cli::output::text_format::{self, format_pairs, format_pause_details};
 use crate::proto::v1alpha1::QueueSettings;
 
@@ -18,15 +17,6 @@ pub fn format_settings(settings: &QueueSettings, retries: &str) -> String {
     if settings.default_retry_backoff.is_some() && !retries.is_empty() {
         pairs.push(("retries", escape_control(retries)));
     }
-    let limits = [
-        ("max_in_flight", settings.max_in_flight),
-        ("max_claims_per_s", settings.max_claims_per_s),
-    ];
-    let set = limits.into_iter().filter(|(_, amount)| *amount != 0);
-    add_script_fields(
-        &mut pairs,
-        set.map(|(name, amount)| (name, amount.to_string())),
-    );
     format_pairs(&pairs)
 }
 

@@ -19,7 +19,6 @@ use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::status_counts::StatusCounts;
 use crate::cli::output::stored_bytes;
 use crate::cli::output::table::{format_table, header_row};
-use crate::cli::output::terminal::add_script_fields;
 use crate::cli::output::text_format::{format_pairs, format_section};
 use crate::proto::v1alpha1::{
     GetOverviewRequest, GetQueueRequest, GetQueueResponse, GetTaskStateCountsRequest, GroupFigures,
@@ -209,13 +208,6 @@ fn format_stats(details: &QueueDetails) -> String {
         ..QueueOverview::default()
     });
     let mut pairs = StatusCounts::of(&counts).pairs();
-    add_script_fields(
-        &mut pairs,
-        [
-            ("in_flight", figures.in_flight.to_string()),
-            ("delayed", figures.delayed.to_string()),
-        ],
-    );
     if let Some(overview) = &details.overview {
         let wait_ms = overview.longest_wait_ms.unwrap_or(overview.oldest_age_ms);
         let wait = durations::latency(wait_ms.saturating_mul(1000));

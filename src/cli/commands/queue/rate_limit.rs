@@ -31,7 +31,7 @@ pub fn parse(text: &str) -> Result<RateLimit, String> {
     }
 }
 
-/// The `max_claims_per_s` that accompanies a rate limit, because scripts and released clients read that field. The
+/// The `max_claims_per_s` that accompanies a rate limit, because scripts read that field. The
 /// sliding window is the stricter of the two.
 pub fn claims_per_second(rate: RateLimit) -> i64 {
     if rate.per == 1 { rate.amount } else { 0 }

@@ -165,7 +165,6 @@ pub fn format_schedule(schedule: Option<&Schedule>) -> String {
         let skipped = format_timestamp(schedule.last_skipped) + &why;
         pairs.push(("last_skipped", skipped));
     }
-    // Earlier servers record no outcomes.
     let has_outcomes = !schedule.recent.is_empty();
     pairs.extend(has_outcomes.then(|| ("last_success", at(schedule.last_success))));
     pairs.extend(format_failures(schedule).map(|failures| ("failures", failures)));

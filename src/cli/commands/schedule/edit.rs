@@ -100,7 +100,7 @@ impl ScheduleFlags {
     }
 }
 
-/// Returns the cron expression for an interval. Plain cron is preferred, because earlier servers lack `@every`.
+/// Returns the cron expression for an interval. Plain cron is preferred, because it follows the local clock.
 fn interval_to_cron(text: &str) -> Result<String, String> {
     let seconds = parse_seconds(text)?;
     if seconds <= 0 {

@@ -160,8 +160,8 @@ pub struct ApplySettings {
     /// Confirm what --prune removes, but unlike --yes, no deletion of tasks. This suits unattended deployments.
     #[arg(long, requires = "prune")]
     confirm_prune: bool,
-    /// Keep trying for this long while the cluster is unreachable, rejects the token, or lacks a cluster version that the file needs. A
-    /// mistake or a conflict fails immediately [default: the environment variable CORNDOGS_SETTINGS_WAIT, else 0].
+    /// Keep trying for this long while the cluster is unreachable or rejects the token. A mistake or a conflict fails immediately
+    /// [default: the environment variable CORNDOGS_SETTINGS_WAIT, else 0].
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     wait: Option<Duration>,
     #[command(flatten)]
@@ -175,11 +175,11 @@ impl ApplySettings {
         let reach = &self.file.reach;
         let plan = await_plan(&mut client.client, &file, reach, &mut patience).await?;
         require_confirmation(&plan, &self.confirmation, self.confirm_prune)?;
-        let mut sent = writes::send_all(client, &plan.writes, plan.cluster_version).await;
+        let mut sent = writes::send_all(client, &plan.writes).await;
         while let Err(error) = sent {
             patience.endure(error).await?;
             let rest = await_plan(&mut client.client, &file, reach, &mut patience).await?;
-            sent = writes::send_all(client, &rest.writes, rest.cluster_version).await;
+            sent = writes::send_all(client, &rest.writes).await;
         }
         client.render(&plan, report::format_applied)
     }

@@ -207,8 +207,8 @@ fn is_applications(schedule: &Schedule) -> bool {
     schedule.declared_by == APPLICATION || synchronizing_app(schedule).is_some()
 }
 
-/// The application whose library deletes or rewrites a schedule at each deployment. Before cluster version 10, only
-/// this marks a schedule as an application's.
+/// The application whose library deletes or rewrites a schedule at each deployment. Only this marks a stored schedule
+/// without `declared_by` as an application's.
 pub fn synchronizing_app(schedule: &Schedule) -> Option<&str> {
     if !["", APPLICATION].contains(&&*schedule.declared_by) {
         return None;
@@ -236,4 +236,25 @@ pub async fn check_schedule(
     };
     let schedule = Some(schedule);
     client.read(CheckScheduleRequest { schedule }, check).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proto::v1alpha1::SubmitTaskRequest;
+
+    #[test]
+    fn stored_schedule_without_a_source_belongs_to_the_application_that_its_name_starts_with() {
+        let stored = |name: &str| Schedule {
+            name: name.to_owned(),
+            task: Some(SubmitTaskRequest {
+                metadata: [("app".to_owned(), "shop".to_owned())].into(),
+                ..SubmitTaskRequest::default()
+            }),
+            ..Schedule::default()
+        };
+        assert!(is_applications(&stored("shop.sync")));
+        assert!(!is_applications(&stored("shopping")));
+        assert!(!is_applications(&stored("plain")));
+    }
 }

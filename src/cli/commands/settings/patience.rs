@@ -8,11 +8,9 @@ use corndogs_console::notice::print_note;
 use crate::clock;
 use crate::config::value::parse_duration;
 
-/// The Helm chart uses this instead of `--wait`, which an image of 0.6.0 would reject.
+/// The default of `--wait`.
 const WAIT_VARIABLE: &str = "CORNDOGS_SETTINGS_WAIT";
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Every rejection that an upgrade of the nodes will end has these words.
-const TOO_EARLY_PHRASE: &str = "cluster version";
 
 pub struct Patience {
     /// On the monotonic clock.
@@ -36,10 +34,8 @@ impl Patience {
     /// Pauses before another try, or returns the error if waiting cannot help, or the time is up.
     pub async fn endure(&mut self, error: CommandError) -> Result<(), CommandError> {
         let why = match error {
-            _ if clock::monotonic() >= self.deadline => return Err(error),
-            CommandError::Failed(why) => why,
-            CommandError::Usage(why) if why.contains(TOO_EARLY_PHRASE) => why,
-            CommandError::Usage(_) => return Err(error),
+            CommandError::Failed(why) if clock::monotonic() < self.deadline => why,
+            error => return Err(error),
         };
         if why != self.reported {
             print_note(&format!("retrying: {why}"));

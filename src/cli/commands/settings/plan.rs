@@ -19,12 +19,10 @@ use super::replica::{Replica, declared_settings};
 use super::retention::{KeptRetention, keep_if_deleting};
 use super::writes::{Write, to_request};
 use crate::cli::commands::limit::fetch_limits;
-use crate::cli::connection::client::{ClientFlags, ClusterService};
+use crate::cli::connection::client::ClientFlags;
 use crate::cli::connection::permissions::{OPERATE, Permissions, READ, covers};
-use crate::proto::cluster::StatusRequest;
 use crate::proto::v1alpha1::Schedule;
 use crate::queue::schedule::MAX_SCHEDULES;
-use crate::version;
 
 #[derive(Clone, Copy, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -83,8 +81,6 @@ pub struct Plan {
     pub wanted: Settings,
     #[serde(skip)]
     pub writes: Vec<(Id, Write)>,
-    #[serde(skip)]
-    pub cluster_version: u32,
 }
 
 impl Plan {
@@ -98,12 +94,9 @@ impl Plan {
         for id in file.ids() {
             caller.require(READ, &id.to_string(), &wanted.scope(id))?;
         }
-        let status = client.read(StatusRequest {}, ClusterService::status);
-        let cluster_version = status.await?.cluster_version.min(version::NEWEST);
         let mut plan = Self {
             current: Settings::fetch(client, caller).await?,
             wanted,
-            cluster_version,
             ..Self::default()
         };
         plan.add_schedules(client, file).await?;
@@ -114,7 +107,7 @@ impl Plan {
         plan.keep_retentions(client, file.ids().chain(pruned))
             .await?;
         plan.compare(file, unnamed, reach.prune);
-        plan.order_writes(file, cluster_version)?;
+        plan.order_writes(file)?;
         Ok(plan)
     }
 
@@ -144,9 +137,7 @@ impl Plan {
         let current = &self.current.schedules;
         let check = async |declared: &Schedule| {
             let old = current.get(&declared.name);
-            // An earlier cluster could not tell the new schedule from an application's.
-            let new = (!version::SCHEDULE_SOURCES.is_in(self.cluster_version)).then_some(declared);
-            if let Some(app) = old.into_iter().chain(new).find_map(synchronizing_app) {
+            if let Some(app) = old.and_then(synchronizing_app) {
                 let app = escape_name(app);
                 return Ok(Err(format!(
                     "belongs to the application {app}; change it in that code, or use another name"
@@ -304,11 +295,7 @@ impl Plan {
 
     /// Finds an order in which the server accepts all writes. A limit or schedule is removed after its successor is created, if
     /// possible. Schedules come last, so that their tasks find the new settings.
-    fn order_writes(
-        &mut self,
-        file: &SettingsFile,
-        cluster_version: u32,
-    ) -> Result<(), CommandError> {
+    fn order_writes(&mut self, file: &SettingsFile) -> Result<(), CommandError> {
         let mut changes: Vec<&Change> = self.changes.iter().collect();
         let new = self.wanted.schedules.keys();
         let new = new.filter(|name| !self.current.schedules.contains_key(*name));
@@ -328,7 +315,7 @@ impl Plan {
             }
             pending.extend(writes.into_iter().map(|write| (id.clone(), write)));
         }
-        let mut replica = Replica::copy_of(&self.current, cluster_version);
+        let mut replica = Replica::copy_of(&self.current);
         while !pending.is_empty() {
             let (accepted, mut problems) = (self.writes.len(), Vec::new());
             for (id, write) in std::mem::take(&mut pending) {
@@ -344,19 +331,11 @@ impl Plan {
                 file.reject(problems)?;
             }
         }
-        self.check_outcome(file, &replica.settings(), cluster_version)
+        self.check_outcome(file, &replica.settings())
     }
 
     /// Rejects the changes that the server would ignore, and too many schedules.
-    fn check_outcome(
-        &self,
-        file: &SettingsFile,
-        outcome: &Settings,
-        cluster_version: u32,
-    ) -> Result<(), CommandError> {
-        let too_early = format!(
-            "not supported by cluster version {cluster_version}; finish the upgrade of all nodes"
-        );
+    fn check_outcome(&self, file: &SettingsFile, outcome: &Settings) -> Result<(), CommandError> {
         let (mut problems, mut schedules) = (Vec::new(), self.current.schedules.len() as u64);
         for Change {
             id, action, keys, ..
@@ -372,9 +351,6 @@ impl Plan {
                 }
                 (Kind::Schedule, Action::Create) => schedules += 1,
                 (Kind::Schedule, Action::Update) => {}
-                (Kind::Limit, _) if !version::LIMITS.is_in(cluster_version) => {
-                    problems.push(file.problem(id, &too_early))
-                }
                 _ => {
                     let changed: BTreeSet<&str> = keys.iter().map(|change| &*change.key).collect();
                     let missed = differences(outcome.keys(id), self.wanted.keys(id));
@@ -386,7 +362,9 @@ impl Plan {
                             "queue" | "by" | "unit" | "per" => {
                                 with_remedy(format!("{key}: {IMMUTABLE}; use a different name"))
                             }
-                            _ => format!("{}: {too_early}", escape_name(key)),
+                            _ => {
+                                format!("{}: the server would ignore this change", escape_name(key))
+                            }
                         };
                         problems.push(file.problem(id, &why));
                     }

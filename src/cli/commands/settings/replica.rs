@@ -19,12 +19,12 @@ use crate::version;
 pub struct Replica(MemoryStore);
 
 impl Replica {
-    /// An empty cluster of this version.
-    fn new(version: u32) -> Self {
+    /// An empty cluster.
+    fn new() -> Self {
         let mut replica = Self(MemoryStore::new());
         let cluster_id = String::new();
         _ = replica.execute(command::Kind::RaiseVersion(RaiseVersion {
-            version,
+            version: version::NEWEST,
             cluster_id,
         }));
         replica
@@ -32,8 +32,8 @@ impl Replica {
 
     /// Copies a cluster's queues and limits. They can contradict each other if they changed while they were read. What is
     /// rejected is then left out, and only the server checks it.
-    pub fn copy_of(settings: &Settings, version: u32) -> Self {
-        let (mut replica, empty) = (Self::new(version), Settings::default());
+    pub fn copy_of(settings: &Settings) -> Self {
+        let (mut replica, empty) = (Self::new(), Settings::default());
         let ids = settings.ids(|_| true);
         for id in ids.filter(|id| id.kind != Kind::Schedule) {
             for write in Write::between(&empty, settings, &id) {
@@ -90,7 +90,7 @@ impl Replica {
 
 /// The file's queues and limits, as an empty cluster would save them.
 pub fn declared_settings(file: &SettingsFile) -> Result<Settings, CommandError> {
-    let (mut replica, mut problems) = (Replica::new(version::NEWEST), Vec::new());
+    let (mut replica, mut problems) = (Replica::new(), Vec::new());
     let mut create = |id, write| {
         if let Err(why) = replica.apply(&write) {
             problems.push(file.problem(&id, &why));

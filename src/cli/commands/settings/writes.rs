@@ -19,7 +19,6 @@ use crate::proto::v1alpha1::{
 use crate::queue::schedule_source::FILE;
 use crate::store::controls::MAX_WEIGHTS;
 use crate::store::keyed_limits::{MAX_OVERRIDES, MAX_TIERS};
-use crate::version;
 
 #[derive(Clone)]
 pub enum Write {
@@ -53,11 +52,11 @@ impl Write {
         }
     }
 
-    async fn send(self, client: &MutationFlags, cluster_version: u32) -> Result<(), CommandError> {
+    async fn send(self, client: &MutationFlags) -> Result<(), CommandError> {
         match self {
             Self::Queue(set) => client.mutate(*set, TaskService::set_queue).await.map(drop),
             Self::Limit(set) => client.mutate(*set, TaskService::set_limit).await.map(drop),
-            Self::Schedule(schedule) => put_schedule(client, *schedule, cluster_version).await,
+            Self::Schedule(schedule) => put_schedule(client, *schedule).await,
             Self::DeleteSchedule(name) => {
                 let request = DeleteScheduleRequest { name };
                 let call = client.mutate(request, ScheduleService::delete_schedule);
@@ -68,13 +67,9 @@ impl Write {
 }
 
 /// Sends the writes in order. Neighbors that don't depend on each other are sent concurrently, so that they share commits.
-pub async fn send_all(
-    client: &MutationFlags,
-    writes: &[(Id, Write)],
-    cluster_version: u32,
-) -> Result<(), CommandError> {
+pub async fn send_all(client: &MutationFlags, writes: &[(Id, Write)]) -> Result<(), CommandError> {
     let send = async |(id, write): &(Id, Write)| {
-        let sent = write.clone().send(client, cluster_version).await;
+        let sent = write.clone().send(client).await;
         sent.map_err(|(CommandError::Failed(why) | CommandError::Usage(why))| {
             CommandError::Failed(format!(
                 "{id}: {why}\nhint: the file may be partly applied; run the command again to continue"
@@ -91,7 +86,7 @@ pub async fn send_all(
     Ok(())
 }
 
-/// Sends only the settings that differ, because a cluster rejects those of later versions.
+/// Sends only the settings that differ.
 fn change_queue(old: &QueueSettings, new: QueueSettings) -> Vec<Write> {
     let named = SetQueueRequest {
         queue: new.queue.clone(),
@@ -176,7 +171,6 @@ fn change_entries(old: &Entries, new: &Entries, removed: i64, max: usize) -> (En
 async fn put_schedule(
     client: &MutationFlags,
     mut new: PutScheduleRequest,
-    cluster_version: u32,
 ) -> Result<(), CommandError> {
     if let Some(old) = fetch_schedule(&client.client, &new.name, 0).await?.schedule {
         if time_zone(&old.time_zone) == time_zone(&new.time_zone) {
@@ -184,8 +178,6 @@ async fn put_schedule(
         }
         // An operator may have paused it since the plan was made.
         new.keep_pause |= !old.is_paused_by_file;
-        // Earlier cluster versions ignore `keep_pause`.
-        new.paused |= old.paused && !version::SCHEDULE_CHANGES.is_in(cluster_version);
     }
     let call = client.mutate(new, ScheduleService::put_schedule);
     call.await.map(drop)

@@ -47,12 +47,7 @@ pub struct ShowQueueStats {
     #[command(flatten)]
     window: TimeWindowFlags,
     /// Maximum number of rows to show.
-    #[arg(
-        long = "max",
-        alias = "max-lines",
-        value_name = "N",
-        default_value_t = 1000
-    )]
+    #[arg(long = "max", value_name = "N", default_value_t = 1000)]
     max_lines: i32,
     /// Continue after the row with this queue. Use it with --after-state.
     #[arg(long, default_value_t, hide_default_value = true)]
@@ -263,12 +258,7 @@ pub struct ShowWorkers {
     #[command(flatten)]
     window: TimeWindowFlags,
     /// Maximum number of rows to show.
-    #[arg(
-        long = "max",
-        alias = "max-workers",
-        value_name = "N",
-        default_value_t = 1000
-    )]
+    #[arg(long = "max", value_name = "N", default_value_t = 1000)]
     max_workers: i32,
     /// Continue after the row with this queue. Use it with --after-worker and --after-state.
     #[arg(long, default_value_t, hide_default_value = true)]

@@ -160,7 +160,7 @@ impl BulkSelection {
                 "{name} is both a status and a custom state; nothing was done\nhint: select the state with --state {name}, or the status with --status {name} and its tasks' --state"
             )));
         }
-        // --state must select no more than in earlier releases, which took these names literally.
+        // Scripts may use these names for custom states, so --state never takes them as a status.
         let is_literal = ["", "live", "ready", "retryable"].contains(&&*state.to_lowercase());
         let is_unused =
             may_be_status && !is_literal && !has_had_state(client, queue, state).await?;
@@ -258,7 +258,7 @@ impl BulkSelection {
             ..ListTasksRequest::default()
         };
         let page = client.read(request, TaskService::list_tasks).await?;
-        // The stage is the newest condition. `strict_bulk` is missing during a rolling upgrade from 0.7.0.
+        // The stage is the newest condition. `strict_bulk` would also reject a cluster that is held at version 10.
         match page.capabilities.iter().any(|name| name == "stages") {
             true => Ok(()),
             false => Err(CommandError::Failed(

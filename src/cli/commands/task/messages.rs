@@ -34,7 +34,6 @@ struct WaitFlag {
 /// Append a message to a task's inbox
 ///
 /// The task receives each message of a topic once, in order. To retry the command safely, pass --idempotency-key.
-/// Without a topic, this command is a synonym of `task submit`.
 #[derive(Debug, Args)]
 #[command(mut_args = allow_submit)]
 pub struct SendMessage {

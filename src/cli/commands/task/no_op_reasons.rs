@@ -48,7 +48,7 @@ async fn explain_mismatch(client: &ClientFlags, named: &TaskRef) -> Result<Strin
         return Ok("task not found".to_owned());
     };
     let state = escape_name(&task.current_state);
-    // Released clients and scripts match "nothing was done".
+    // Scripts match "nothing was done".
     if found.is_archived {
         let ended = format_relative(task.update_time);
         return Ok(format!(

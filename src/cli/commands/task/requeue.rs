@@ -23,19 +23,25 @@ use crate::proto::v1alpha1::{
 ///
 /// To run many scheduled tasks, pass --all and the filters of `task requeue-many` instead of a UUID.
 #[derive(Debug, Args)]
-// This command was released as a synonym of `task requeue`, with its flags.
-#[command(mut_args = |arg| match arg.get_id().as_str() {
-    "include_in_flight" | "from_step" | "dry_run" => arg.hide(true),
-    _ => arg,
-})]
 pub struct RunTaskNow {
     #[command(flatten)]
-    requeue: RequeueTask,
+    task: TaskLookup,
+    #[command(flatten)]
+    client: MutationFlags,
 }
 
 impl RunTaskNow {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        self.requeue.run().await
+        let requeue = RequeueTask {
+            task: self.task,
+            include_in_flight: false,
+            from_step: None,
+            dry_run: false,
+            only_dead: false,
+            as_retry: false,
+            client: self.client,
+        };
+        requeue.run().await
     }
 }
 
@@ -61,7 +67,7 @@ pub struct RequeueTask {
     #[arg(long, hide = true)]
     only_dead: bool,
     /// Set if the command was spelled `task retry`.
-    #[arg(long, hide = true, alias = "only-failed")]
+    #[arg(long, hide = true)]
     as_retry: bool,
     #[command(flatten)]
     client: MutationFlags,
@@ -166,7 +172,7 @@ fn build_request(
         ));
     }
     if listed.is_in_flight && !include_in_flight {
-        return Err("a worker is processing the task\nhint: to take it from that worker, add --include-in-flight".to_owned());
+        return Err("a worker is processing the task\nhint: to take it from that worker, use `corndogs task requeue --include-in-flight`".to_owned());
     }
     let mut request = RequeueTasksRequest::default();
     if !listed.is_in_flight && task.current_state != DEAD && !moves_back {

@@ -1,4 +1,4 @@
-//! Distinguishes statuses from custom states, because `--state` and `--status` were both released for either.
+//! Distinguishes statuses from custom states, because `--state` and `--status` both accept either.
 
 use std::collections::BTreeSet;
 

@@ -17,7 +17,7 @@ use crate::cli::flags::request_fields::{ClaimFlags, FUNCTION_KEY, SubmitFlags, p
 use crate::cli::flags::{stdin, trace_context};
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::name_hints;
-use crate::cli::output::terminal::{add_script_fields, is_terminal};
+use crate::cli::output::terminal::is_terminal;
 use crate::cli::output::text_format::{self, SIDEKIQ_JID};
 use crate::clock;
 use crate::proto::v1alpha1::{
@@ -232,22 +232,7 @@ fn task_fields(response: &GetTaskResponse) -> Vec<(&'static str, String)> {
         ];
         fields.sort_by_key(|(name, _)| first.iter().take_while(|one| *one != name).count());
     }
-    add_script_fields(&mut fields, status_flags(response));
     fields
-}
-
-fn status_flags(response: &GetTaskResponse) -> impl Iterator<Item = (&'static str, String)> {
-    let mut waiting = response.waiting.iter();
-    let is_blocked = waiting.any(|it| it.parts_left > 0 || !it.behind_uuid.is_empty());
-    let is_delayed = response.is_delayed && !response.is_suspended && !is_blocked;
-    let flags = [
-        ("is_archived", response.is_archived),
-        ("is_delayed", is_delayed),
-        ("is_suspended", response.is_suspended),
-        ("is_in_flight", response.is_in_flight),
-    ];
-    let set = flags.into_iter().filter(|(_, is_set)| *is_set);
-    set.map(|(name, _)| (name, "true".to_owned()))
 }
 
 fn format_task_details(
@@ -292,13 +277,8 @@ fn format_task_details(
         .filter(|task| task.current_state == DEAD);
     match (dead, why) {
         (Some(task), Some(_)) => {
-            let command = |verb| format!("corndogs task {verb} {}", escape_control(&task.uuid));
-            stands.extend(is_terminal().then(|| ("to_requeue", command("requeue"))));
-            let released = [
-                ("to_retry", command("retry")),
-                ("to_run_again", command("requeue")),
-            ];
-            add_script_fields(&mut stands, released);
+            let command = format!("corndogs task requeue {}", escape_control(&task.uuid));
+            stands.push(("to_requeue", command));
         }
         (None, Some(why)) => stands.push(("waits", why)),
         _ => {}

@@ -14,7 +14,7 @@ use crate::proto::v1alpha1::CleanUpTimedOutRequest;
 #[derive(Debug, Args)]
 pub struct SweepTimeouts {
     /// Time out tasks whose timeout expires by this timestamp: RFC 3339, or nanoseconds since 1970 [default: now].
-    #[arg(long, alias = "at-time", value_name = "TIME", value_parser = parse_past_time, default_value = "0", hide_default_value = true, allow_negative_numbers = true)]
+    #[arg(long, value_name = "TIME", value_parser = parse_past_time, default_value = "0", hide_default_value = true, allow_negative_numbers = true)]
     at: i64,
     /// Time out only tasks in this queue [default: all].
     #[arg(short, long)]

@@ -30,7 +30,7 @@ pub fn format_tasks(tasks: &[ListedTask], with_payload: bool) -> String {
         "attempt",
         "run_time",
         "worker",
-        if is_terminal() { "metadata" } else { "labels" },
+        "metadata",
         "next_run",
         "last_error",
     ];
@@ -38,12 +38,7 @@ pub fn format_tasks(tasks: &[ListedTask], with_payload: bool) -> String {
     titles.extend(with_payload.then(|| "payload".to_owned()));
     let mut rows = vec![titles];
     rows.extend(tasks.iter().filter_map(|one| task_row(one, with_payload)));
-    // Scripts rely on the positions of the released columns, and on the payload being the rest of the line.
-    if is_terminal() {
-        insert_stages(&mut rows, 4, tasks);
-    } else if !with_payload {
-        insert_stages(&mut rows, columns.len(), tasks);
-    }
+    insert_stages(&mut rows, 4, tasks);
     remove_empty_columns(&mut rows, &columns[2..]);
     format_table(&rows)
 }
