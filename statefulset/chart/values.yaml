@@ -16,7 +16,7 @@ nodeIds: {}
 
 image:
   repository: corndogs
-  # Empty: the chart's appVersion. The chart needs 0.2.0 or newer.
+  # Empty: the chart's appVersion. Upgrade the chart and the image together.
   tag: ""
   # sha256:…; used instead of the tag.
   digest: ""

@@ -2,15 +2,15 @@
 A secret that outlives the release: .name, .type and .data. .installed is the existing secret, if any.
 
 A hook creates it, so it is in no revision's manifest, and neither a rollback nor an uninstall touches it.
-
-Chart 0.1.0 has it in its manifest, and Helm deletes an object that leaves the manifest unless the live object is annotated. It therefore
-stays in the manifest for one more revision, which only adds the annotation. A hook would have to delete the secret to annotate it.
+A secret that the release owns and doesn't keep is from chart 0.1.0, and Helm would delete it in this upgrade.
 */}}
 {{- define "corndogs.keptSecret" -}}
 {{- $release := .root.Release -}}
 {{- $annotations := dig "metadata" "annotations" dict .installed -}}
-{{- $isInManifest := and (eq (get $annotations "meta.helm.sh/release-name") $release.Name) (not (hasKey $annotations "helm.sh/resource-policy")) -}}
-{{- if or $isInManifest (ne (toJson .data) (toJson .installed.data)) }}
+{{- if and (eq (get $annotations "meta.helm.sh/release-name") $release.Name) (not (hasKey $annotations "helm.sh/resource-policy")) -}}
+{{- include "corndogs.rejectFirstChart" . -}}
+{{- end -}}
+{{- if ne (toJson .data) (toJson .installed.data) }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -20,13 +20,11 @@ metadata:
     {{- include "corndogs.labels" .root | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
-    {{- if not $isInManifest }}
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-1"
     helm.sh/hook-delete-policy: before-hook-creation
     meta.helm.sh/release-name: {{ quote $release.Name }}
     meta.helm.sh/release-namespace: {{ quote $release.Namespace }}
-    {{- end }}
 type: {{ .type }}
 data:
   {{- toYaml .data | nindent 2 }}

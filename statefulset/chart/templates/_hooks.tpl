@@ -79,7 +79,7 @@ securityContext:
 {{/*
 A hook's Job: .suffix, .events, .weight and .seconds; .containers and .volumes as YAML; and the arguments of hookLabels and hookPod.
 There are no init containers other than the list .sidecars, because Helm would not print their logs.
-With .retries, a failed pod is replaced until the time is up, but only that many times if its exit code 2 reports invalid input.
+With .retries, a failed pod is replaced until the time is up, unless its exit code 2 reports invalid input.
 With .keepsLog, the Job also remains after a success.
 */}}
 {{- define "corndogs.hookJob" -}}
@@ -97,8 +97,8 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation{{ if not .keepsLog }},hook-succeeded{{ end }}
     helm.sh/hook-output-log-policy: hook-failed
 spec:
-  backoffLimit: {{ default 0 .retries }}
-  {{- if hasKey . "retries" }}
+  backoffLimit: 0
+  {{- if .retries }}
   podFailurePolicy:
     rules:
       - action: Ignore

@@ -3,7 +3,6 @@ The installed release, as JSON. All fields are empty on a first install, and if 
 
   statefulSet     the nodes' StatefulSet
   hasPlaceholder  an interrupted restore has left the StatefulSet of hooks/stop.yaml in its place
-  hasConfigMap    false for a release of chart 0.1.0, which has the members in the pods' environment
   members         the member list
   restoreId       the id of the restore that the nodes were last started with
 */}}
@@ -12,14 +11,8 @@ The installed release, as JSON. All fields are empty on a first install, and if 
 {{- $hasPlaceholder := hasKey (dig "metadata" "annotations" dict $set) "corndogs/placeholder" -}}
 {{- $set = ternary dict $set $hasPlaceholder -}}
 {{- $map := lookup "v1" "ConfigMap" .Release.Namespace (include "corndogs.membersConfigMap" .) -}}
-{{- $members := dig "data" "members" "" $map -}}
-{{- range dig "spec" "template" "spec" "containers" list $set -}}
-{{- range .env -}}
-{{- if and (not $map) (eq .name "CORNDOGS_MEMBERS") -}}{{- $members = default "" .value -}}{{- end -}}
-{{- end -}}
-{{- end -}}
-{{- $installed := dict "statefulSet" $set "hasPlaceholder" $hasPlaceholder "hasConfigMap" (not (empty $map)) -}}
-{{- merge $installed (dict "members" $members "restoreId" (dig "data" "restore-id" "" $map)) | toJson -}}
+{{- if eq (dig "metadata" "labels" "helm.sh/chart" "" $set) "corndogs-0.1.0" -}}{{- include "corndogs.rejectFirstChart" . -}}{{- end -}}
+{{- dict "statefulSet" $set "hasPlaceholder" $hasPlaceholder "members" (dig "data" "members" "" $map) "restoreId" (dig "data" "restore-id" "" $map) | toJson -}}
 {{- end -}}
 
 {{/*
@@ -54,9 +47,6 @@ What this upgrade does to the installed release, as JSON: the fields of corndogs
 {{- $set := $plan.statefulSet -}}
 {{- if and $root.Values.hooks.enabled $set (or $plan.leaving $plan.stops) -}}
 {{- $change := ternary "restore a backup" (printf "remove the nodes %s" (join ", " $plan.leaving)) $plan.stops -}}
-{{- if and (not $plan.hasConfigMap) (lookup "networking.k8s.io/v1" "NetworkPolicy" $root.Release.Namespace $set.metadata.name) -}}
-{{- fail (printf "cannot %s in this upgrade: the installed network policy does not admit the chart's hooks\nhint: upgrade to this chart with the installed replicas and nodeIds and without restore.from first, then make the change" $change) -}}
-{{- end -}}
 {{- if and (not $plan.restores) (eq (int $set.spec.replicas) 0) -}}
 {{- fail (printf "cannot %s while the cluster is paused\nhint: resume with replicas=%d and the previous nodeIds first, then make the change" $change (splitList "," $plan.members | len)) -}}
 {{- end -}}

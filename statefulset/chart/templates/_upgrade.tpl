@@ -3,6 +3,11 @@ Checks against the installed objects. Kubernetes rejects a change to an immutabl
 which leaves a failed revision. These checks fail first. They see nothing in a rollback, or if the chart is only rendered.
 */}}
 
+{{/* Chart 0.1.0 has the credentials in its manifest, and no member list that the hooks could compare. */}}
+{{- define "corndogs.rejectFirstChart" -}}
+{{- fail "cannot upgrade from chart 0.1.0, because Helm would delete its generated secrets\nhint: upgrade to the chart and image of 0.7.0 first" -}}
+{{- end -}}
+
 {{/* A volume size in thousandths of a byte, rounded up as Kubernetes does, so that 1Gi and 1024Mi compare equal. */}}
 {{- define "corndogs.millibytes" -}}
 {{- $size := toString . | trim -}}

@@ -13,7 +13,7 @@
     configMapKeyRef:
       name: {{ include "corndogs.membersConfigMap" . }}
       key: members
-{{- /* These names are not in CORNDOGS_DEFAULTS, where an earlier image would reject them. */}}
+{{- /* These names are not in CORNDOGS_DEFAULTS, where an image that lacks one would reject it. */}}
 {{- $clusterName := printf "%s/%s" .Release.Namespace .Release.Name | trunc 64 }}
 {{- range $name, $value := dict "cluster-name" $clusterName "remote-dashboard" "false" "auto-join" .Values.autoJoin "auto-replace" .Values.autoReplace "election-timeout" .Values.electionTimeout }}
 {{- if and $value (not (hasKey (default dict $.Values.options) $name)) }}

@@ -5,7 +5,6 @@
 {{- range list "operator-token" "worker-token" }}
 {{- $_ := set $new . (printf "corndogs_%s" (randAlphaNum 48) | b64enc) }}
 {{- end }}
-{{- /* Existing keys stay, including the access.toml that pods of chart 0.1.0 read until they are replaced. */}}
 {{- $data := merge (dig "data" dict $installed | deepCopy) $new }}
 {{- include "corndogs.keptSecret" (dict "root" . "name" $name "type" "Opaque" "installed" $installed "data" $data) }}
 {{- end }}

@@ -367,7 +367,7 @@ def test_http_port_serves_other_pods_only_probes_and_metrics_unless_an_option_op
 def test_cluster_is_named_after_its_release_unless_an_option_names_it():
     variables = environment_of(documents(release="jobs", namespace="staging"))
     assert variables["CORNDOGS_CLUSTER_NAME"] == "staging/jobs"
-    # Released images reject unknown options in this variable.
+    # An image rejects unknown options in this variable.
     assert "cluster-name" not in variables["CORNDOGS_DEFAULTS"]
     assert len(environment_of(documents(namespace="n" * 63))["CORNDOGS_CLUSTER_NAME"]) <= 64
     named = container(documents({"options": {"cluster-name": "eu"}}))["env"]

@@ -109,13 +109,12 @@ def test_job_waits_for_the_certificate_and_passes_the_network_policy() -> None:
     assert any(peer["podSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items() for peer in rule["from"])
 
 
-@pytest.mark.parametrize(("tag", "retries"), [("", 0), ("0.6.0", 1)])
-def test_job_waits_in_its_command_and_fails_at_the_first_conflict_unless_the_image_cannot_wait(tag: str, retries: int) -> None:
-    docs = documents({"settings": {"queue": {"mail": {}}}, "image": {"tag": tag}})
+def test_job_waits_in_its_command_and_fails_at_the_first_conflict() -> None:
+    docs = documents(MAIL)
     rollback, upgrade = jobs = [doc for doc in docs.values() if "podFailurePolicy" in doc.get("spec", {})]
     for job in jobs:
         variables = {one["name"]: one["value"] for one in job["spec"]["template"]["spec"]["containers"][0]["env"]}
         assert variables["CORNDOGS_SETTINGS_WAIT"] == f"{job['spec']['activeDeadlineSeconds']}s"
-        assert job["spec"]["backoffLimit"] == retries
+        assert job["spec"]["backoffLimit"] == 0
         assert job["metadata"]["annotations"]["helm.sh/hook-delete-policy"] == "before-hook-creation"
     assert [job["metadata"]["annotations"]["helm.sh/hook"] for job in (rollback, upgrade)] == ["post-rollback", "post-install,post-upgrade"]

@@ -1,6 +1,5 @@
 """Upgrades: what the chart renders, or rejects, when it can look up the installed release."""
 
-import base64
 import json
 import re
 import threading
@@ -15,7 +14,6 @@ TLS = {"tls": {"certificates": "chart"}}
 RESTORE = {"restore": {"from": "s3://backups/corndogs/one"}}
 OWNER = {"meta.helm.sh/release-name": "corndogs", "meta.helm.sh/release-namespace": NAMESPACE}
 MEMBERS = f"/api/v1/namespaces/{NAMESPACE}/configmaps/corndogs-members"
-POLICY = f"/apis/networking.k8s.io/v1/namespaces/{NAMESPACE}/networkpolicies/corndogs"
 
 
 class Kubernetes(BaseHTTPRequestHandler):
@@ -121,7 +119,7 @@ def named(docs, kind, name="corndogs"):
 
 
 def install_with_claim(upgrade, size="10Gi", annotations=None, **spec):
-    """Installs a StatefulSet with a claim template as the API server stores it. The defaults are those of all released charts."""
+    """Installs a StatefulSet with a claim template as the API server stores it."""
     installed = named(upgrade(), "StatefulSet")
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}, "volumeMode": "Filesystem", **spec}
     metadata = {"name": "data", **({"annotations": annotations} if annotations else {})}
@@ -222,16 +220,14 @@ def test_deleted_token_is_generated_again_and_the_other_keys_stay(upgrade):
     assert events(again) and again["data"].pop("worker-token") != retired and again["data"] == data
 
 
-def test_secrets_of_chart_0_1_0_leave_the_manifest_only_after_they_are_annotated(upgrade):
-    Kubernetes.secrets = old = secrets_of(upgrade(TLS))
-    old["corndogs-access"]["data"]["access.toml"] = base64.b64encode(b"# read by old pods").decode()
-    for secret in old.values():
-        secret["metadata"]["annotations"] = dict(OWNER)
-    Kubernetes.secrets = first = secrets_of(upgrade(TLS))
-    for name in ("corndogs-access", "corndogs-ca"):
-        assert first[name]["data"] == old[name]["data"] and not events(first[name])
-        assert first[name]["metadata"]["annotations"]["helm.sh/resource-policy"] == "keep"
-    assert not {"corndogs-access", "corndogs-ca"} & set(secrets_of(upgrade(TLS)))
+@pytest.mark.parametrize("name", ["corndogs-access", "corndogs-ca"])
+def test_upgrade_fails_if_helm_would_delete_a_secret_of_chart_0_1_0(upgrade, name):
+    Kubernetes.secrets = secrets_of(upgrade(TLS))
+    Kubernetes.secrets[name]["metadata"]["annotations"] = dict(OWNER)
+    assert "upgrade to the chart and image of 0.7.0 first" in upgrade(TLS, fails=True)
+    # That chart adds only this annotation.
+    Kubernetes.secrets[name]["metadata"]["annotations"]["helm.sh/resource-policy"] = "keep"
+    assert name not in secrets_of(upgrade(TLS))
 
 
 def install(upgrade, values=None):
@@ -281,15 +277,11 @@ def test_pause_remembers_the_members_and_resumes_only_with_all_of_them(upgrade):
     assert steps(upgrade(RESTORE)) == [["check", "verify"], ["reconcile"]]
 
 
-def test_policy_of_chart_0_1_0_rejects_changes_that_need_the_peer_port(upgrade):
-    docs = install(upgrade)
-    members = Kubernetes.others.pop(MEMBERS)["data"]["members"]
-    named(docs, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]["env"] = [{"name": "CORNDOGS_MEMBERS", "value": members}]
-    assert steps(upgrade({"replicas": 1})) == [["check"], ["reconcile"]]
-    Kubernetes.others[POLICY] = named(docs, "NetworkPolicy")
-    assert "cannot remove the nodes 2, 3" in upgrade({"replicas": 1}, fails=True)
-    assert "cannot restore" in upgrade(RESTORE, fails=True)
-    upgrade({"replicas": 5})
+def test_upgrade_from_chart_0_1_0_fails_without_generated_secrets_too(upgrade):
+    values = {"access": {"existingSecret": "own"}}
+    install(upgrade, values)
+    Kubernetes.stateful_set["metadata"]["labels"]["helm.sh/chart"] = "corndogs-0.1.0"
+    assert "upgrade to the chart and image of 0.7.0 first" in upgrade(values, fails=True)
 
 
 def test_restore_verifies_then_stops_the_nodes_once_for_each_attempt(upgrade):

@@ -167,7 +167,7 @@ class World:
         return json.loads(ran.stdout)["task"]
 
     def submit(self, gate, count):
-        return [self.ask("submit-task", "-q", "mail", "--payload", gate)["uuid"] for _ in range(count)]
+        return [self.ask("task", "submit", "-q", "mail", "--payload", gate)["uuid"] for _ in range(count)]
 
     def begun(self, gate):
         file = self.home / "begun"
@@ -220,7 +220,7 @@ def test_workers_come_and_go_with_their_tasks(world):
         assert time.monotonic() < patience
         time.sleep(0.1)
     for uuid in long + short:
-        task = world.ask("get-task", "--uuid", uuid)
+        task = world.ask("task", "get", "--uuid", uuid)
         assert (task["current_state"], task["attempt"]) == ("completed", 1)
 
 

@@ -35,7 +35,7 @@ def submit(cluster, count):
     tasks = {}
     for number in range(count):
         pod = cluster.pods[number % len(cluster.pods)]
-        task = cluster.ask(pod, "submit-task", "-q", QUEUE, "--payload", f"{number}")["task"]
+        task = cluster.ask(pod, "task", "submit", "-q", QUEUE, "--payload", f"{number}")["task"]
         tasks[task["uuid"]] = task
     return tasks
 
@@ -44,7 +44,7 @@ def assert_kept(cluster, tasks):
     """Checks that every pod returns every task as it was acknowledged."""
     for pod in cluster.pods:
         for uuid, task in tasks.items():
-            assert cluster.ask(pod, "get-task", "--uuid", uuid)["task"] == task, pod.name
+            assert cluster.ask(pod, "task", "get", "--uuid", uuid)["task"] == task, pod.name
 
 
 def roles(cluster):
@@ -79,7 +79,7 @@ def assert_survives_failure(cluster, pod, tasks):
     """Kills a pod of three and writes through another, which succeeds only if both others vote."""
     pod.stop(signal.SIGKILL)
     other = next(other for other in cluster.pods if other.process)
-    task = cluster.ask(other, "submit-task", "-q", QUEUE)["task"]
+    task = cluster.ask(other, "task", "submit", "-q", QUEUE)["task"]
     tasks[task["uuid"]] = task
     pod.start()
     pod.wait_ready()
@@ -101,7 +101,7 @@ def test_pods_come_back_with_other_addresses(cluster):
     for pod in cluster.pods:
         assert pod.stop() == 0, pod.printed()
         others = [other for other in cluster.pods if other.process]
-        task = cluster.ask(others[0], "submit-task", "-q", QUEUE)["task"]
+        task = cluster.ask(others[0], "task", "submit", "-q", QUEUE)["task"]
         tasks[task["uuid"]] = task
         pod.start()
         pod.wait_ready()
@@ -120,9 +120,9 @@ def test_pods_come_back_with_other_addresses(cluster):
     assert_kept(cluster, tasks)
 
     # Each task is claimed once, whichever pod is asked.
-    claimed = [cluster.ask(cluster.pods[turn % 3], "next-task", "-q", QUEUE)["task"] for turn in range(len(tasks))]
+    claimed = [cluster.ask(cluster.pods[turn % 3], "task", "claim", "-q", QUEUE)["task"] for turn in range(len(tasks))]
     assert sorted(task["uuid"] for task in claimed) == sorted(tasks)
-    assert cluster.ask(cluster.pods[1], "next-task", "-q", QUEUE).get("task") is None
+    assert cluster.ask(cluster.pods[1], "task", "claim", "-q", QUEUE).get("task") is None
     assert_same_state(cluster)
 
 
@@ -138,7 +138,7 @@ def test_only_who_has_a_token_may_do_anything(cluster):
     cluster.install(encrypted)
     pod = cluster.pods[0]
     tokens = cluster.secret("corndogs-access")
-    assert "--tls-ca" in refusal(cluster, pod, "get-queues")
+    assert "--tls-ca" in refusal(cluster, pod, "queue", "names")
     cluster.flags = ["--tls-ca", cluster.secret("corndogs-tls") / "ca.crt"]
     shown = [line.split("-- /corndogs ")[1] for line in notes(encrypted) if "-- /corndogs " in line]
     assert len(shown) == 2
@@ -146,11 +146,11 @@ def test_only_who_has_a_token_may_do_anything(cluster):
         ran = pod.exec(*shlex.split(command, comments=True))
         assert ran.returncode == 0, ran
     cluster.token = None
-    for command in (["submit-task"], ["next-task"], ["get-queues"], ["list-tasks"], ["queue", "pause", QUEUE]):
+    for command in (["task", "submit"], ["task", "claim"], ["queue", "names"], ["task", "list"], ["queue", "pause", QUEUE]):
         assert "needs a token" in refusal(cluster, pod, *command), command
     cluster.token = tokens / "worker-token"
-    task = cluster.ask(pod, "submit-task", "-q", QUEUE)["task"]
-    assert cluster.ask(cluster.pods[1], "next-task", "-q", QUEUE)["task"]["uuid"] == task["uuid"]
+    task = cluster.ask(pod, "task", "submit", "-q", QUEUE)["task"]
+    assert cluster.ask(cluster.pods[1], "task", "claim", "-q", QUEUE)["task"]["uuid"] == task["uuid"]
     assert "role operate" in refusal(cluster, pod, "queue", "pause", QUEUE)
     # The worker's token changes no cluster, at neither port.
     for port in ("grpc", "admin"):
@@ -230,9 +230,9 @@ def test_upgrade_rejects_invalid_configuration_and_applies_valid_rules_without_r
         assert rules.read_bytes() == installed
 
     cluster.token = None
-    assert "needs a token" in refusal(cluster, pod, "get-queues")
+    assert "needs a token" in refusal(cluster, pod, "queue", "names")
     cluster.upgrade({"replicas": 1, "access": {"rules": '[anybody]\nmay = [{ roles = ["read"], queues = ["*"] }]'}})
-    cluster.wait(lambda: cluster.command(pod, "get-queues").returncode == 0, "the new rules")
+    cluster.wait(lambda: cluster.command(pod, "queue", "names").returncode == 0, "the new rules")
     assert pod.process is process
 
 
@@ -259,7 +259,7 @@ def test_lost_volume_without_auto_replace_waits_for_replace_node(cluster):
     cluster.wait(lambda: "replace-node 3`" in lost.printed(), "the remedy in the log")
     cluster.wait(lambda: "replace-node 3`" in first.exec("cluster", "status").stdout, "the remedy in the status")
     cluster.wait(lambda: lost.probe("livenessProbe")[0] == 200, "the empty node's http port")
-    task = cluster.ask(first, "submit-task", "-q", QUEUE)["task"]
+    task = cluster.ask(first, "task", "submit", "-q", QUEUE)["task"]
     tasks[task["uuid"]] = task
     assert not lost.ready()
     cluster.ask(first, "cluster", "replace-node", "3")
@@ -363,14 +363,14 @@ def test_restore_from_verifies_the_backup_deletes_nothing_and_applies_once(clust
     # Without `lookup`, the chart cannot stop the nodes itself.
     with pytest.raises(pods.HookError, match=r"corndogs-prepare/reconcile: .*set replicas to 0"):
         cluster.upgrade({**restore, **SHORT_WAIT})
-    assert cluster.ask(cluster.pods[2], "get-queues")["total_task_count"] == len(tasks) + 1
+    assert cluster.ask(cluster.pods[2], "queue", "names")["total_task_count"] == len(tasks) + 1
 
     volumes = [pod.volume for pod in cluster.pods]
     cluster.upgrade({"replicas": 0})
     earlier = {volume: checksums(volume) for volume in volumes}
     cluster.upgrade(restore)
     wait_for_voters(cluster, {1, 2, 3})
-    assert cluster.ask(cluster.pods[2], "get-queues")["total_task_count"] == len(tasks)
+    assert cluster.ask(cluster.pods[2], "queue", "names")["total_task_count"] == len(tasks)
     for volume in volumes:
         [aside] = volume.glob("before-restore*")
         assert checksums(aside) == earlier[volume]
@@ -409,7 +409,7 @@ def test_pods_speak_tls(cluster):
     # Clients without TLS or without a certificate are refused.
     for flags in [[], ["--tls-ca", files / "ca.crt"]]:
         cluster.flags = flags
-        refused = cluster.command(cluster.pods[0], "get-queues")
+        refused = cluster.command(cluster.pods[0], "queue", "names")
         assert refused.returncode == 1, refused
     user = write_secret(cluster, "user", authority, "user.example")
     cluster.flags += ["--tls-cert", user / "tls.crt", "--tls-key", user / "tls.key"]
@@ -428,7 +428,7 @@ def test_pods_speak_tls(cluster):
     write_secret(cluster, "strangers", trustme.CA(), pods_names)
     cluster.apply(documents({"tls": {"client": client, "peer": {"secretName": "strangers"}}}))
     stranger.start()
-    task = cluster.ask(cluster.pods[0], "submit-task", "-q", QUEUE)["task"]
+    task = cluster.ask(cluster.pods[0], "task", "submit", "-q", QUEUE)["task"]
     cluster.wait(lambda: stranger.probe("livenessProbe")[0] == 200, "the stranger's http port")
     assert not stranger.ready()
     wait_for_voters(cluster, {1, 2}, unreachable={3})

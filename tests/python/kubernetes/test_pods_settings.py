@@ -85,8 +85,8 @@ def test_omitted_objects_are_removed_only_with_prune(cluster: pods.Cluster) -> N
     assert exported(cluster) == kept
 
 
-def test_one_upgrade_enables_mutual_tls_raises_the_version_and_uses_its_new_setting(cluster: pods.Cluster) -> None:
-    cluster.install({"replicas": 1, "options": {"hold-version": 8}})
+def test_one_upgrade_enables_mutual_tls_ends_a_hold_and_applies_settings(cluster: pods.Cluster) -> None:
+    cluster.install({"replicas": 1, "options": {"hold-version": 10}})
     files = write_secret(cluster, "clients", trustme.CA(), "tasks.example.org")
     name = ["--tls-server-name", "tasks.example.org"]
     settings = {"queue": {"mail": {"time-limit": "5m"}}}

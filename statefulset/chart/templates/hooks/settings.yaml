@@ -27,9 +27,7 @@
 {{- $files := include "corndogs.hookFiles" (dict "root" . "rules" "rules" "awaits" true) | fromJson }}
 {{- $file := dict "name" "settings-file" "configMap" (dict "name" (printf "%s-settings" (include "corndogs.fullname" .))) }}
 {{- $job := dict "root" . "weight" 4 }}
-{{- /* The command waits for the cluster version that a setting needs. That of 0.6.0 reports the setting as invalid meanwhile. */}}
-{{- $waits := not (regexMatch "^v?0\\.6\\." (toString .Values.image.tag)) }}
-{{- $_ := set $job "retries" (ternary 0 (ternary 1 100 .Release.IsInstall) $waits) }}
+{{- $_ := set $job "retries" true }}
 {{- $_ := set $job "keepsLog" true }}
 {{- $_ := set $job "seconds" (add .Values.hooks.waitSeconds .Values.hooks.timeoutSeconds) }}
 {{- $_ := set $job "volumes" (append $files.volumes $file | toYaml) }}

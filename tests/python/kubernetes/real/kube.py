@@ -15,8 +15,6 @@ from chart import CHART, RELEASE, helm_program
 from servers import ROOT
 
 EARLIER_RELEASE = os.environ.get("CORNDOGS_TEST_EARLIER_RELEASE") or "5f4fbe97"
-# Its chart has no hooks, and keeps the credentials in its manifest.
-RELEASE_0_1_0 = "08efa797"
 OWNER_LABEL = "corndogs.test/owned"
 NODES = f"app.kubernetes.io/name=corndogs,app.kubernetes.io/instance={RELEASE}"
 
@@ -44,9 +42,9 @@ def wait_for(what, condition, seconds, interval=2.0):
     return value
 
 
-def extract_earlier_chart(directory, commit=EARLIER_RELEASE):
-    archive = subprocess.run(["git", "archive", commit, "statefulset/chart"], cwd=ROOT, capture_output=True)
-    assert archive.returncode == 0, f"the history lacks {commit}; run `git fetch --unshallow`"
+def extract_earlier_chart(directory):
+    archive = subprocess.run(["git", "archive", EARLIER_RELEASE, "statefulset/chart"], cwd=ROOT, capture_output=True)
+    assert archive.returncode == 0, f"the history lacks {EARLIER_RELEASE}; run `git fetch --unshallow`"
     subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
     return directory / "statefulset" / "chart"
 

@@ -197,7 +197,7 @@ class Load:
 
     def stored(self):
         """The state of each task that the cluster has."""
-        listed = self.release.corndogs("list-tasks", "-q", self.queue, "--or-archived", "--all", "--page-size", "1000")
+        listed = self.release.corndogs("task", "list", "-q", self.queue, "--or-archived", "--all", "--page-size", "1000")
         return {each["task"]["uuid"]: each["task"]["current_state"] for each in listed}
 
     def newly_lost(self, calls):

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from chart import CHART
 from control_plane import Release
-from kube import NODES, RELEASE_0_1_0, Namespace, backup_claim, extract_earlier_chart, own_namespace, wait_for
+from kube import NODES, Namespace, backup_claim, extract_earlier_chart, own_namespace, wait_for
 from servers import BINARY, environment
 
 TLS = {"tls": {"certificates": "chart"}}
@@ -73,7 +73,7 @@ def test_rotated_credentials_survive_upgrade_and_rollback(release, namespace):
 
 
 def test_earlier_release_upgrades_in_place_and_rolls_back(release, namespace, tmp_path):
-    release.deploy(TLS, chart=extract_earlier_chart(tmp_path, RELEASE_0_1_0))
+    release.deploy(TLS, chart=extract_earlier_chart(tmp_path))
     release.await_pods(3)
 
     def kept():
@@ -84,10 +84,8 @@ def test_earlier_release_upgrades_in_place_and_rolls_back(release, namespace, tm
     assert kept() == before
     release.helm("rollback", 1)
     assert kept() == before
-    # Only the second upgrade takes the secrets out of the manifest.
-    for _ in range(2):
-        release.deploy(TLS)
-        assert kept() == before
+    release.deploy(TLS)
+    assert kept() == before
     release.helm("uninstall")
     assert namespace.credentials() == before[0]
 
