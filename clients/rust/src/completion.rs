@@ -8,12 +8,14 @@ use crate::proto::CompleteTaskRequest;
 use crate::task_requests::complete_request;
 use crate::{Error, Submit, Task};
 
-/// What [`Client::complete_with`](crate::Client::complete_with) does besides completing a task: nothing by default.
+/// What happens besides the completion of a task: nothing by default.
 #[derive(Debug, Clone, Default)]
-#[must_use = "pass it to `Client::complete_with`"]
+#[must_use = "pass it to `Client::complete_with`, or return it as `Outcome::Complete`"]
 pub struct Completion {
-    next: Option<Submit>,
-    result: Option<Bytes>,
+    pub(crate) next: Option<Submit>,
+    pub(crate) result: Option<Bytes>,
+    result_missing: String,
+    pub(crate) is_dead_if_rejected: bool,
     used: BTreeMap<String, i64>,
 }
 
@@ -24,9 +26,22 @@ impl Completion {
         self
     }
 
+    /// Lets a worker make the task dead whenever the server rejects the next task. By default, a dependency that doesn't
+    /// exist only fails the attempt, because the handler may submit it when it runs again.
+    pub fn dead_if_rejected(mut self) -> Self {
+        self.is_dead_if_rejected = true;
+        self
+    }
+
     /// Sets a result of at most 64 KiB, which other clients can wait for.
     pub fn result(mut self, result: impl Into<Bytes>) -> Self {
         self.result = Some(result.into());
+        self
+    }
+
+    /// Explains why the task has no result. Clients that wait for one receive this as [`Error::ResultMissing`].
+    pub fn result_missing(mut self, why: impl Into<String>) -> Self {
+        (self.result, self.result_missing) = (None, why.into());
         self
     }
 
@@ -40,9 +55,11 @@ impl Completion {
     /// Builds the request, with the task's current state and attempt as preconditions.
     pub(crate) fn into_request(self, held: &Task) -> Result<CompleteTaskRequest, Error> {
         let next = self.next.map(Submit::into_request).transpose()?;
-        Ok(CompleteTaskRequest {
-            used: self.used,
-            ..complete_request(held, next, self.result)
-        })
+        let mut request = complete_request(held, next, self.result);
+        request.used = self.used;
+        if held.keep_result && request.result.is_none() && request.result_missing.is_empty() {
+            request.result_missing = self.result_missing;
+        }
+        Ok(request)
     }
 }

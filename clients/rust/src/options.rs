@@ -1,13 +1,15 @@
 //! Client options: node addresses, timeouts and retries.
 
+use std::fmt;
 use std::net::Ipv6Addr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 
-use crate::Error;
 use crate::token::Token;
+use crate::{Error, Event};
 
 /// The maximum retry duration. By default, the server deletes idempotency keys after ten minutes.
 const MAX_RETRY_DURATION: Duration = Duration::from_secs(8 * 60);
@@ -32,9 +34,25 @@ pub struct Options {
     pub(crate) first_backoff: Duration,
     pub(crate) longest_backoff: Duration,
     pub(crate) max_message: usize,
+    pub(crate) starts_with_first_node: bool,
     token_file: Option<PathBuf>,
     #[cfg(feature = "tls")]
     tls: Option<tonic::transport::ClientTlsConfig>,
+    callbacks: Callbacks,
+}
+
+type Observer = dyn Fn(Event<'_>) + Send + Sync;
+
+#[derive(Clone, Default)]
+struct Callbacks {
+    connect: Option<Arc<dyn Fn(Endpoint) -> Channel + Send + Sync>>,
+    on_event: Option<Arc<Observer>>,
+}
+
+impl fmt::Debug for Callbacks {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        to.debug_struct("Callbacks").finish_non_exhaustive()
+    }
 }
 
 impl Default for Options {
@@ -73,9 +91,11 @@ impl Options {
             first_backoff: Duration::from_millis(20),
             longest_backoff: Duration::from_secs(1),
             max_message: 16 << 20,
+            starts_with_first_node: false,
             token_file: None,
             #[cfg(feature = "tls")]
             tls: None,
+            callbacks: Callbacks::default(),
         }
     }
 
@@ -128,6 +148,46 @@ impl Options {
         self
     }
 
+    /// Opens each connection with this function, for example with [`Endpoint::connect_with_connector_lazy`] and a
+    /// connector that reloads certificates. The function is also responsible for the TLS of `https://` addresses.
+    #[must_use]
+    pub fn connect_with(
+        mut self,
+        connect: impl Fn(Endpoint) -> Channel + Send + Sync + 'static,
+    ) -> Self {
+        self.callbacks.connect = Some(Arc::new(connect));
+        self
+    }
+
+    /// Starts with the first address. By default, a client starts with a random one, which spreads the load.
+    #[must_use]
+    pub fn start_with_first_node(mut self) -> Self {
+        self.starts_with_first_node = true;
+        self
+    }
+
+    /// Calls this function for each [`Event`] of the client and its workers, in addition to logging with `tracing`. It
+    /// must not block, because it also runs on the thread that sends a worker's heartbeats.
+    #[must_use]
+    pub fn on_event(mut self, observer: impl Fn(Event<'_>) + Send + Sync + 'static) -> Self {
+        self.callbacks.on_event = Some(Arc::new(observer));
+        self
+    }
+
+    pub(crate) fn emit(&self, event: Event<'_>) {
+        if let Some(observer) = &self.callbacks.on_event {
+            observer(event);
+        }
+    }
+
+    /// Returns a channel that connects on first use.
+    pub(crate) fn open(&self, endpoint: &Endpoint) -> Channel {
+        match &self.callbacks.connect {
+            Some(connect) => connect(endpoint.clone()),
+            None => endpoint.connect_lazy(),
+        }
+    }
+
     /// The timeout of one try, which leaves time for tries on other nodes.
     pub(crate) fn try_timeout(&self) -> Duration {
         self.call_timeout.min(self.retry_for / 3)
@@ -167,14 +227,14 @@ impl Options {
     }
 
     fn endpoint(&self, address: &str) -> Result<Endpoint, Error> {
-        let unusable = |why: &dyn std::fmt::Display| {
-            Error::Options(format!("invalid address {address:?}: {why}"))
-        };
+        let unusable =
+            |why: &dyn fmt::Display| Error::Options(format!("invalid address {address:?}: {why}"));
         let uri = match address.contains("://") {
             true => address.to_owned(),
             false => format!("http://{address}"),
         };
-        if uri.starts_with("https://") && cfg!(not(feature = "tls")) {
+        let needs_tls = uri.starts_with("https://") && self.callbacks.connect.is_none();
+        if needs_tls && cfg!(not(feature = "tls")) {
             return Err(unusable(&"the crate's feature `tls` is not enabled"));
         }
         let endpoint = Endpoint::from_shared(uri).map_err(|error| unusable(&error))?;
@@ -198,7 +258,7 @@ impl Options {
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true);
         #[cfg(feature = "tls")]
-        if endpoint.uri().scheme_str() == Some("https") {
+        if self.callbacks.connect.is_none() && endpoint.uri().scheme_str() == Some("https") {
             let Some(tls) = &self.tls else {
                 return Err(unusable(&"it requires `Options::tls`"));
             };

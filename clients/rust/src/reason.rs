@@ -33,7 +33,11 @@ impl Error {
         match self.reason() {
             Some("disk_full" | "gateway") => true,
             Some("message_too_large") => false,
-            _ => matches!(self, Self::Exhausted(_)),
+            _ => match self {
+                // Either the token or the server's access file may change.
+                Self::Refused(status) => status.code() == Code::Unauthenticated,
+                _ => matches!(self, Self::Exhausted(_)),
+            },
         }
     }
 

@@ -1,7 +1,7 @@
 //! Retries and failover: a call is tried on one node after another until one responds.
 
 use std::collections::HashSet;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::logging::outages::OutageLog;
 use crate::proto::GetTaskStateCountsRequest;
 use crate::proto::corndogs_service_client::CorndogsServiceClient;
 use crate::token::Token;
-use crate::{Error, Options};
+use crate::{Error, Event, Options};
 
 /// The generated client of one node.
 pub type NodeClient = CorndogsServiceClient<InterceptedService<GatewayChannel, Token>>;
@@ -136,6 +136,8 @@ pub struct Nodes {
     /// The index of the node to try first, which is the last one that responded.
     preferred: AtomicUsize,
     outage: OutageLog,
+    /// Whether [`Event::Connected`] has been reported since the last failure.
+    is_connected: AtomicBool,
     token: Token,
     options: Options,
     /// The headers that describe a worker, if these are a worker's connections.
@@ -145,10 +147,12 @@ pub struct Nodes {
 
 impl Nodes {
     pub fn new(endpoints: Vec<Endpoint>, token: &Token, options: Options) -> Self {
-        // Start at a random node, to spread clients across the cluster.
-        let first = random_below(endpoints.len() as u64) as usize;
+        let first = match options.starts_with_first_node {
+            true => 0,
+            false => random_below(endpoints.len() as u64) as usize,
+        };
         let nodes = endpoints.into_iter().map(|endpoint| Node {
-            channel: endpoint.connect_lazy(),
+            channel: options.open(&endpoint),
             endpoint,
             last_response: None,
             dropped_tries: 0,
@@ -158,6 +162,7 @@ impl Nodes {
             runtime: Handle::current(),
             preferred: AtomicUsize::new(first),
             outage: OutageLog::new(),
+            is_connected: AtomicBool::new(false),
             token: token.clone(),
             options,
             worker_headers: OnceLock::new(),
@@ -166,11 +171,12 @@ impl Nodes {
     }
 
     /// Identifies all later requests as those of a worker with this many slots.
-    pub fn describe_worker(&self, slots: u32) {
+    pub fn describe_worker(&self, client: &'static str, slots: u32) {
         self.worker_headers.get_or_init(|| {
-            let client = concat!("rust/", env!("CARGO_PKG_VERSION"));
             let mut headers = MetadataMap::new();
-            headers.insert("corndogs-client", MetadataValue::from_static(client));
+            if let Ok(client) = client.parse() {
+                headers.insert("corndogs-client", client);
+            }
             headers.insert("corndogs-reports", MetadataValue::from_static("handlers"));
             headers.insert("corndogs-confirms", MetadataValue::from_static("late"));
             headers.insert("corndogs-slots", slots.into());
@@ -193,7 +199,9 @@ impl Nodes {
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner);
             if logged.len() < MAX_WARNINGS && logged.insert(warning.clone()) {
+                drop(logged);
                 tracing::warn!("{warning}");
+                self.options.emit(Event::Warning(warning));
             }
         }
     }
@@ -232,6 +240,24 @@ impl Nodes {
         (node.last_response, node.dropped_tries) = (Some(Instant::now()), 0);
     }
 
+    /// Reports a node that has accepted the client's work, which a mere response doesn't prove.
+    pub fn report_connected(&self, node: usize) {
+        if !self.is_connected.swap(true, Ordering::Relaxed) {
+            self.options.emit(Event::Connected { node });
+        }
+    }
+
+    pub fn report_failure(&self, node: usize, status: &Status) {
+        self.is_connected.store(false, Ordering::Relaxed);
+        self.options.emit(Event::NodeFailed { node, status });
+    }
+
+    /// Makes later calls to a node use a new connection. Calls in progress keep the previous one.
+    pub fn reconnect(&self, number: usize) {
+        let (_runtime, mut node) = (self.runtime.enter(), self.node(number));
+        node.channel = self.options.open(&node.endpoint);
+    }
+
     /// Counts tries that ended without a response, unless the node has responded to another call since `begin`.
     fn record_silence(&self, number: usize, begin: Instant, tries: u32) {
         let mut node = self.node(number);
@@ -246,8 +272,8 @@ impl Nodes {
         self.prefer_next(number);
         // A proxy may have dropped the connection silently. One that has never worked may still be connecting.
         if node.last_response.take().is_some() {
-            let _runtime = self.runtime.enter();
-            node.channel = node.endpoint.connect_lazy();
+            drop(node);
+            self.reconnect(number);
         }
     }
 
@@ -278,6 +304,7 @@ impl Nodes {
     /// Records that a node failed to serve a call, and prefers the next node. Returns the delay before the next try.
     pub fn record_failure(&self, number: usize, why: &Status, tries: u32) -> Duration {
         self.prefer_next(number);
+        self.report_failure(number, why);
         self.outage.record_failure(&self.options.addresses, why);
         let address = self.options.address(number);
         tracing::debug!(address, tries, code = ?why.code(), why = why.message(), "retrying the call");
@@ -326,6 +353,7 @@ impl Nodes {
             let status = match self.try_once(number, limit, asked).await {
                 Ok(response) => {
                     self.record_success(number);
+                    self.report_connected(number);
                     let message = response.into_inner();
                     return Ok(TriedResponse { message, tries });
                 }
@@ -352,7 +380,7 @@ impl Nodes {
     }
 
     /// Prefers the next node from now on, unless another call has already switched nodes.
-    fn prefer_next(&self, number: usize) {
+    pub fn prefer_next(&self, number: usize) {
         let next = (number + 1) % self.nodes.len();
         let _ = self
             .preferred

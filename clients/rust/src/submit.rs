@@ -30,6 +30,19 @@ pub struct Submit<C = ()> {
     pub(crate) client: C,
 }
 
+/// Takes a request as it is, without this library's default retry policy.
+impl From<SubmitTaskRequest> for Submit {
+    fn from(request: SubmitTaskRequest) -> Self {
+        Self {
+            has_priority: request.priority != 0,
+            request: Box::new(request),
+            fault: None,
+            shares_key: false,
+            client: (),
+        }
+    }
+}
+
 impl Submit {
     /// Builds a task with a JSON payload.
     pub fn json<T: Serialize + ?Sized>(queue: impl Into<String>, payload: &T) -> Self {

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::proto::Step;
 use crate::steps::memory::{MemoryStore, ROOT, child_step, step};
 use crate::steps::{Halt, Journal, Source, Uncaught, catch_panic};
-use crate::{Error, Job, Outcome, Submit, json, task_context};
+use crate::{Completion, Error, Job, Outcome, Submit, json, task_context};
 
 /// One attempt at a task in the test's own process. Whenever the task waits, a virtual clock jumps to the next deadline
 /// or input. Delays and unique keys apply as on a server, but a task is never retried.
@@ -150,14 +150,14 @@ impl TestRun {
                 (None, Ok(outcome)) if world.tasks[id].was_told && completes(&outcome) => {
                     Err(Error::Canceled.into())
                 }
-                (None, Ok(Outcome::Next(next))) if id != ROOT => {
-                    world.continue_with(id, next.into_request()?);
-                    continue;
-                }
-                (None, Ok(Outcome::Next(next))) => {
-                    let request = next.clone().into_request();
+                (None, Ok(outcome)) if let Some(next) = next_task(&outcome) => {
+                    let request = next.into_request();
+                    if id != ROOT {
+                        world.continue_with(id, request?);
+                        continue;
+                    }
                     request.iter().for_each(|next| world.record_next(id, next));
-                    Ok(Outcome::Next(next))
+                    Ok(outcome)
                 }
                 (None, result) => result,
             };
@@ -178,13 +178,31 @@ impl TestRun {
 const fn completes(outcome: &Outcome) -> bool {
     matches!(
         outcome,
-        Outcome::Done | Outcome::Result(_) | Outcome::Next(_) | Outcome::Gather { .. }
+        Outcome::Done
+            | Outcome::Result(_)
+            | Outcome::Next(_)
+            | Outcome::Complete(_)
+            | Outcome::Gather { .. }
     )
+}
+
+fn next_task(outcome: &Outcome) -> Option<Submit> {
+    match outcome {
+        Outcome::Next(next) => Some(next.clone()),
+        Outcome::Complete(completion) => completion.next.clone(),
+        _ => None,
+    }
 }
 
 fn to_child_step(job: &Job, result: Result<&Outcome, String>) -> Step {
     let child_error = match result {
-        Ok(Outcome::Result(value)) => {
+        Ok(
+            Outcome::Result(value)
+            | Outcome::Complete(Completion {
+                result: Some(value),
+                ..
+            }),
+        ) => {
             return Step {
                 value: value.clone(),
                 ..child_step("", "completed")

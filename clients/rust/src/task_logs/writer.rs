@@ -50,6 +50,17 @@ pub fn task_log_writer() -> TaskLogWriter {
 #[derive(Debug, Clone)]
 pub struct TaskLogWriter(Option<SharedLog>);
 
+impl TaskLogWriter {
+    /// Appends text unchanged, for callers that add their own timestamps and line ends.
+    pub fn append(&self, mut text: &str) {
+        while let Some(log) = self.0.as_ref().filter(|_| !text.is_empty()) {
+            let page;
+            (page, text) = text.split_at(text.floor_char_boundary(PAGE_BYTES));
+            log.lock().pages.push(page);
+        }
+    }
+}
+
 impl io::Write for TaskLogWriter {
     fn write(&mut self, record: &[u8]) -> io::Result<usize> {
         if let Some(log) = &self.0 {

@@ -26,7 +26,7 @@ pub struct HandlerRun {
     pub attempt_ended: CancellationToken,
     pub has_timed_out: AtomicBool,
     /// The queue's time limit, once the server has failed the attempt for exceeding it.
-    pub exceeded_limit: OnceLock<Duration>,
+    pub exceeded_limit: Arc<OnceLock<Duration>>,
     pub is_abandoned: AtomicBool,
     /// Whether the handler was still running at the end of the longest hold.
     pub has_outlived_hold: AtomicBool,

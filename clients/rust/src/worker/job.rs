@@ -1,7 +1,7 @@
 //! The input and the outcome of a handler.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::steps::{Journal, StepOptions};
 use crate::task_logs::SharedLog;
-use crate::{Error, Failure, Progress, Submit, Task, Update, Uuid};
+use crate::{Completion, Error, Failure, Progress, Submit, Task, Update, Uuid};
 
 /// The cost of the work on a task so far, by unit.
 #[derive(Debug, Clone, Default)]
@@ -22,6 +22,11 @@ impl Usage {
         let mut used = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let sum = used.entry(unit).or_default();
         *sum = sum.saturating_add(amount.into()).min(MAX_UNITS);
+    }
+
+    fn set(&self, unit: String, total: u64) {
+        let mut used = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        used.insert(unit, total.min(MAX_UNITS.unsigned_abs()).cast_signed());
     }
 
     pub fn totals(&self) -> BTreeMap<String, i64> {
@@ -41,6 +46,7 @@ pub struct Job {
     pub(super) used: Usage,
     pub(super) options: StepOptions,
     pub(super) log: Option<SharedLog>,
+    pub(super) exceeded_limit: Arc<OnceLock<Duration>>,
     pub(crate) journal: Arc<Journal>,
 }
 
@@ -52,6 +58,7 @@ impl Job {
             used: Usage::default(),
             options: StepOptions::default(),
             log: None,
+            exceeded_limit: Arc::default(),
             journal: Arc::new(journal),
         }
     }
@@ -95,6 +102,11 @@ impl Job {
         self.used.add(unit.into(), amount);
     }
 
+    /// Like [`Self::used`], but replaces the attempt's total for this unit.
+    pub fn set_used(&self, unit: impl Into<String>, total: u64) {
+        self.used.set(unit.into(), total);
+    }
+
     /// Deserializes the payload from JSON.
     ///
     /// # Errors
@@ -110,6 +122,12 @@ impl Job {
     pub fn cancelled(&self) -> &CancellationToken {
         self.journal.watch();
         &self.journal.cancelled
+    }
+
+    /// The queue's time limit, if [`Self::cancelled`] was cancelled because the attempt has exceeded it.
+    #[must_use]
+    pub fn exceeded_time_limit(&self) -> Option<Duration> {
+        self.exceeded_limit.get().copied()
     }
 
     /// A token that is cancelled when a graceful shutdown starts, at the beginning of the grace period.
@@ -134,6 +152,8 @@ pub enum Outcome {
     /// that the work is not repeated. If the worker has to shut down in the meantime, it releases the task. That does
     /// not count as a failed attempt, but the work is repeated.
     Next(Submit),
+    /// Completes the task with any combination of a result, a next task and its usage.
+    Complete(Completion),
     /// Completes the task, and submits many tasks in the same atomic step (fan-out), up to 1,000 tasks and 4 MiB in
     /// total. As with [`Outcome::Next`], the worker keeps the lease while one of their queues is full.
     Gather {
@@ -155,6 +175,11 @@ pub enum Outcome {
         /// The retry delay, rounded up to whole seconds, up to 365 days. Zero means immediately, or after one second if
         /// the task has its own backoff.
         after: Option<Duration>,
+    },
+    /// Releases the unfinished task without using an attempt, as a shutdown does. Any worker can claim it immediately.
+    Release {
+        /// Whether the work has begun. If not, the task's costs are not charged, and it can still expire.
+        has_begun: bool,
     },
     /// This worker can't start the task, for example because it needs a function that only a newer version has. The
     /// task is released without using up an attempt, and the server offers it to other workers.

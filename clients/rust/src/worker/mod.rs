@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{Claim, Client, Error, TaskLogs};
@@ -52,12 +53,24 @@ struct Settings {
     time_limit: Option<Duration>,
     /// `None` leaves the choice to the environment variable.
     task_logs: Option<TaskLogs>,
+    client_name: &'static str,
+    concurrency_limit: Option<watch::Receiver<u32>>,
+    waits_for_handlers: bool,
+    end_of_grace: CancellationToken,
 }
 
 impl Settings {
     /// The number of tasks that fill all slots.
     fn capacity(&self) -> u32 {
         MAX_HELD.min(self.concurrency * self.batch_size)
+    }
+
+    /// The concurrency, within its current limit.
+    fn allowed_slots(&self) -> u32 {
+        let limit = self.concurrency_limit.as_ref();
+        limit.map_or(self.concurrency, |limit| {
+            self.concurrency.min(*limit.borrow())
+        })
     }
 
     /// Completes the claim.
@@ -103,6 +116,7 @@ impl Worker {
             batch_size: 1,
             lease: Duration::from_secs(30),
             grace: Duration::from_secs(10),
+            client_name: concat!("rust/", env!("CARGO_PKG_VERSION")),
             ..Settings::default()
         };
         Self { client, settings }
@@ -137,6 +151,14 @@ impl Worker {
         self
     }
 
+    /// Lowers the concurrency while the worker runs, for example from a circuit breaker. With 0, the worker claims no
+    /// tasks. Running handlers continue, and a task that arrives above the limit is released without using an attempt.
+    /// A fixed [prefetch](Self::prefetch) applies only while the limit allows the whole concurrency.
+    pub fn concurrency_limit(mut self, limit: watch::Receiver<u32>) -> Self {
+        self.settings.concurrency_limit = Some(limit);
+        self
+    }
+
     /// Holds up to this many tasks (at most 10,000) beyond the free slots, even behind slow handlers. The default is 0.
     ///
     /// A shutdown releases prefetched tasks immediately, without using an attempt. A worker that uses long polling does
@@ -168,6 +190,12 @@ impl Worker {
         self
     }
 
+    /// The software that `corndogs worker list` shows for this worker, in printable ASCII. The default is `rust/VERSION`.
+    pub fn client_name(mut self, name: &'static str) -> Self {
+        self.settings.client_name = name;
+        self
+    }
+
     /// The lease duration, at least one second. If this process crashes, other workers can claim its tasks after this
     /// time. A handler may run longer than the lease.
     pub fn lease(mut self, lease: Duration) -> Self {
@@ -178,6 +206,22 @@ impl Worker {
     /// How long handlers may continue after a shutdown starts, or after their lease is lost. The default is 10 s.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.settings.grace = grace;
+        self
+    }
+
+    /// Ends the grace period of a shutdown early once this token is cancelled, as a second signal does in [`Self::run`].
+    pub fn end_grace_on(mut self, token: CancellationToken) -> Self {
+        self.settings.end_of_grace = token;
+        self
+    }
+
+    /// Waits for a handler after [`Job::cancelled`], instead of aborting or abandoning it, and reports its outcome. This
+    /// suits handlers that have to stop a subprocess. One that has stopped early must return [`Outcome::Release`].
+    ///
+    /// The handler keeps its slot, and delays a shutdown, until it returns. Once the grace period has ended, the server
+    /// then has 5 seconds to accept the outcome. [`Self::time_limit`] still aborts a handler.
+    pub fn wait_for_handlers(mut self) -> Self {
+        self.settings.waits_for_handlers = true;
         self
     }
 

@@ -124,9 +124,14 @@ impl Slots {
 
     /// Starts a batch whenever one is ready and a slot is free.
     pub async fn schedule(self: Arc<Self>) {
-        let free = Arc::new(Semaphore::new(self.session.settings.concurrency as usize));
+        let settings = &self.session.settings;
+        let free = Arc::new(Semaphore::new(settings.concurrency as usize));
         while let Ok(slot) = free.clone().acquire_owned().await {
             let (slots, batch) = (self.clone(), self.next_batch().await);
+            if settings.concurrency - free.available_permits() as u32 > settings.allowed_slots() {
+                batch.iter().for_each(|task| _ = task.withdraw());
+                continue;
+            }
             tokio::spawn(async move {
                 tokio::select! {
                     biased;
@@ -189,6 +194,9 @@ impl Slots {
 
     /// Keeps the slot until the handler is abandoned, whatever has ended its attempts. It is dropped when the handler ends.
     async fn occupy(&self, slot: OwnedSemaphorePermit, batch: &[Arc<HeldTask>]) -> Infallible {
+        if self.session.settings.waits_for_handlers {
+            pending::<!>().await
+        }
         for task in batch {
             task.run.attempt_ended.cancelled().await;
         }

@@ -9,6 +9,7 @@ pub enum TaskEnd {
     Moved,
     Suspended,
     GivenBack,
+    NotTried,
     Dead,
     Lost,
     Released,
@@ -27,6 +28,8 @@ pub struct Summary {
     pub suspended: u64,
     /// Tasks that were released for a retry, because the handler requested one, failed, panicked or exceeded a time limit.
     pub given_back: u64,
+    /// The tasks in `given_back` whose failure was [not tried](crate::Failure::not_tried), and used no attempt.
+    pub not_tried: u64,
     /// Tasks that went to the state `dead`.
     pub dead: u64,
     /// Tasks whose lease was lost.
@@ -41,11 +44,12 @@ pub struct Summary {
 impl Summary {
     /// Counts one more task.
     pub(super) fn add(&mut self, end: Result<TaskEnd, JoinError>) {
+        self.not_tried += u64::from(matches!(end, Ok(TaskEnd::NotTried)));
         let figure = match end {
             Ok(TaskEnd::Completed) => &mut self.completed,
             Ok(TaskEnd::Moved) => &mut self.moved,
             Ok(TaskEnd::Suspended) => &mut self.suspended,
-            Ok(TaskEnd::GivenBack) => &mut self.given_back,
+            Ok(TaskEnd::GivenBack | TaskEnd::NotTried) => &mut self.given_back,
             Ok(TaskEnd::Dead) => &mut self.dead,
             Ok(TaskEnd::Lost) => &mut self.lost,
             Ok(TaskEnd::Released) => &mut self.released,

@@ -75,9 +75,11 @@ async fn work(
     let slots = Arc::new(Slots::new(session.clone(), handler, handlers));
     tokio::spawn(slots.clone().schedule());
     let mut rejected = tokio::spawn(session.clone().run());
+    tokio::spawn(session.clone().follow_concurrency_limit());
 
     let mut stop = pin!(stop);
     let mut shut_down = pin!(async {
+        let hurry = session.settings.end_of_grace.run_until_cancelled(hurry);
         let _ = tokio::join!(session.drain(), timeout(grace, hurry));
         session.halted.cancel();
         pending().await

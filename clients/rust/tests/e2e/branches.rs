@@ -85,6 +85,40 @@ async fn a_false_patch_keeps_the_order_of_branches() {
 }
 
 #[tokio::test]
+async fn a_spawned_branch_finishes_its_compensation_although_the_handler_panics() {
+    static CALLS: Calls = Calls(Mutex::new(Vec::new()));
+    static WAITED: tokio::sync::Notify = tokio::sync::Notify::const_new();
+    async fn book(job: Job) -> Result<Outcome, Error> {
+        let canceled = await_cancellation(&job).await;
+        canceled.inspect_err(|_| WAITED.notify_one())?;
+        let (undo, (begin, has_begun)) = (job.uncancelable(), oneshot::channel());
+        tokio::spawn(async move {
+            let refund = async || {
+                _ = begin.send(());
+                sleep(Duration::from_millis(300)).await;
+                Ok::<_, Error>(())
+            };
+            undo.step("refund", refund).await?;
+            CALLS.step(&undo, "notify").await
+        });
+        _ = has_begun.await;
+        panic!("as a test");
+    }
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let trip = async {
+        let trip = client.submit("trips", &7).max_attempts(1).keep_result();
+        let task = trip.send().await.unwrap();
+        WAITED.notified().await;
+        client.cancel(&task).await.unwrap();
+        client.result(task.uuid, PATIENCE).await.unwrap_err();
+    };
+    let worker = Worker::new(client.clone(), "trips");
+    worker.run_until(trip, book).await.unwrap();
+    assert_eq!(CALLS.all(), ["notify"]);
+}
+
+#[tokio::test]
 async fn a_cancellation_lets_concurrent_uncancelable_steps_finish_and_stops_the_next_one() {
     static CALLS: Calls = Calls(Mutex::new(Vec::new()));
     async fn book(job: Job, client: Client) -> Result<Outcome, Error> {

@@ -21,5 +21,6 @@ mod results;
 mod shared_submits;
 mod steps;
 mod strict_cancel;
+mod supervision;
 mod warnings;
 mod worker;

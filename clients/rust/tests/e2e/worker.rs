@@ -83,6 +83,28 @@ async fn a_completion_and_the_next_claim_are_one_log_entry() {
 }
 
 #[tokio::test]
+async fn a_move_and_the_next_claim_are_one_log_entry() {
+    const TASKS: u64 = 100;
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let tasks = (0..TASKS).map(|number| Submit::json("work", &number));
+    client.submit_many(tasks).await.unwrap();
+    let syncs = async || {
+        let count = cluster.nodes[0].metric("corndogs_log_fsync_seconds_count");
+        count.await.unwrap()
+    };
+    let before = syncs().await;
+    let all_moved = until("all tasks have moved", async || {
+        let counts = client.counts_of("work").await.unwrap();
+        (counts.states.get("paid") == Some(&TASKS.cast_signed())).then_some(())
+    });
+    let handler = |_| async { Ok::<_, Error>(Outcome::Move(Update::to("paid"))) };
+    let summary = Worker::new(client.clone(), "work").run_until(all_moved, handler);
+    assert_eq!(summary.await.unwrap().moved, TASKS);
+    assert!(syncs().await - before < TASKS * 3 / 2);
+}
+
+#[tokio::test]
 async fn a_call_of_the_handler_that_panics_is_caught_too() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();

@@ -26,6 +26,8 @@ mod reports;
 
 /// The minimum interval between progress reports.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a shutdown that has waited for a handler still waits for the server.
+const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A waiting task either runs and then ends, or is withdrawn.
 enum State {
@@ -86,6 +88,7 @@ impl HeldTask {
                     ..StepOptions::default()
                 },
                 log: session.logs.open(&task),
+                exceeded_limit: run.exceeded_limit.clone(),
                 journal: Arc::new(Journal::new(store, task.clone(), session.stopping.clone())),
             },
             abandoned: CancellationToken::new(),
@@ -199,6 +202,7 @@ impl HeldTask {
         let end = tokio::select! {
             biased;
             end = self.supervise() => end,
+            () = self.give_up_at_exit(), if self.session.settings.waits_for_handlers => TaskEnd::Unknown,
             never = keep_lease => never,
             never = withdraw_when_due => never,
             never = send_receipts => never,
@@ -215,13 +219,26 @@ impl HeldTask {
         end
     }
 
+    /// Returns when a shutdown can no longer wait for the server. Only the end of the grace period gives up on finished work.
+    async fn give_up_at_exit(&self) {
+        self.session.stopping.cancelled().await;
+        if self.result().await.is_some() {
+            self.session.halted.cancelled().await;
+        }
+        sleep(FINAL_REPORT_TIMEOUT).await;
+    }
+
     async fn supervise(&self) -> TaskEnd {
         let result = tokio::select! {
             biased;
             result = self.result() => result,
             () = self.interrupted() => self.cancel_handler().await,
         };
-        let result = self.run.overrun().map(Err).or(result);
+        let result = match result {
+            // After the queue's time limit, the server keeps its own message, but adds the details of this failure.
+            Some(Ok(Outcome::Failed(_))) if self.session.settings.waits_for_handlers => result,
+            _ => self.run.overrun().map(Err).or(result),
+        };
         let message = match &result {
             Some(Err(fault)) => Some(fault.message.clone()),
             Some(Ok(Outcome::Failed(failure))) => Some(failure.to_string()),
@@ -259,6 +276,9 @@ impl HeldTask {
     async fn cancel_handler(&self) -> Option<HandlerResult> {
         self.withdraw();
         self.job.journal.cancelled.cancel();
+        if self.session.settings.waits_for_handlers {
+            return self.result().await;
+        }
         if self.run.overrun().is_some() {
             self.run.has_timed_out.store(true, Ordering::Relaxed);
             self.abandoned.cancel();

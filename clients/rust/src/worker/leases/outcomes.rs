@@ -3,7 +3,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
 use prost::Message;
 
 use super::HeldTask;
@@ -12,12 +11,12 @@ use crate::failure::{MAX_MESSAGE_BYTES, MAX_RETRY_S};
 use crate::proto::work_act::Act;
 use crate::proto::{ReleaseCause, ReleaseTaskRequest, RetryBackoff};
 use crate::steps::Uncaught;
-use crate::task_requests::{complete_request, extend_request};
+use crate::task_requests::extend_request;
 use crate::worker::handler::Fault;
 use crate::worker::job::Outcome;
 use crate::worker::session::MAX_REQUEST_BYTES;
 use crate::worker::summary::TaskEnd;
-use crate::{Error, Failure, Submit, Task, task_context};
+use crate::{Completion, Error, Event, Failure, Submit, Task, task_context};
 
 /// The maximum number of tasks that one completion submits.
 const MAX_NEXT_TASKS: usize = 1000;
@@ -27,14 +26,26 @@ const LAST_PROGRESS_WAIT: Duration = Duration::from_secs(10);
 
 impl HeldTask {
     pub(super) async fn report(&self, outcome: Outcome) -> TaskEnd {
+        let operation = match outcome {
+            Outcome::Move(_) => "move",
+            _ => "completion",
+        };
+        let is_final = matches!(&outcome, Outcome::Complete(done) if done.is_dead_if_rejected);
+        let is_permanent = |error: &Error| {
+            error.is_permanent() || is_final && error.reason() == Some("dependency_not_found")
+        };
         match task_context::scope(&self.task, self.apply(outcome)).await {
             Ok(end) => end,
             Err(error) if error.is_temporary() => {
                 tracing::warn!(uuid = %self.task.uuid, %error, "task finished, but its outcome was not accepted in time");
                 self.release().await
             }
-            Err(error) if error.is_permanent() => {
-                let message = format!("the handler's outcome was rejected: {error}");
+            Err(error) if is_permanent(&error) => {
+                let message = format!("the server rejected the {operation}: {error}");
+                self.emit(Event::OutcomeRejected {
+                    task: &self.task,
+                    message: &message,
+                });
                 self.fail_permanently(message).await
             }
             Err(error @ Error::Unavailable { .. }) => self.unconfirmed(&error),
@@ -47,17 +58,19 @@ impl HeldTask {
     }
 
     async fn apply(&self, outcome: Outcome) -> Result<TaskEnd, Error> {
+        let done = Completion::default();
         Ok(match outcome {
-            Outcome::Done => self.complete(None, Vec::new()).await?,
-            Outcome::Result(result) => self.complete(Some(result), Vec::new()).await?,
-            Outcome::Next(next) => self.complete(None, vec![next]).await?,
+            Outcome::Done => self.complete(done, Vec::new()).await?,
+            Outcome::Result(result) => self.complete(done.result(result), Vec::new()).await?,
+            Outcome::Next(next) => self.complete(done.next(next), Vec::new()).await?,
+            Outcome::Complete(completion) => self.complete(completion, Vec::new()).await?,
             Outcome::Gather { mut parts, then } => {
                 if let Some(then) = then {
                     let uuids: Vec<_>;
                     (parts, uuids) = parts.into_iter().map(Submit::into_part).unzip();
                     parts.push(then.after(uuids));
                 }
-                self.complete(None, parts).await?
+                self.complete(done, parts).await?
             }
             Outcome::Move(update) => self.move_task(update).await?,
             Outcome::Retry { after } => {
@@ -75,6 +88,7 @@ impl HeldTask {
                 let failure = Failure::because("the handler marked the task as dead");
                 self.fail(failure.dead(), None).await
             }
+            Outcome::Release { has_begun } => self.release_as(has_begun).await,
             Outcome::NotTried { why } => self.decline(ReleaseCause::UnknownFunction, why).await,
             Outcome::InvalidArguments { why } => {
                 self.decline(ReleaseCause::InvalidArguments, why).await
@@ -87,12 +101,15 @@ impl HeldTask {
     }
 
     /// Completes the task and submits the next ones, as soon as their queues have capacity for all of them.
-    async fn complete(&self, result: Option<Bytes>, next: Vec<Submit>) -> Result<TaskEnd, Error> {
-        let count = next.len();
-        let next = next.into_iter().map(Submit::into_request);
-        let mut next = next.collect::<Result<Vec<_>, _>>()?;
-        let mut request = complete_request(&self.task, next.pop(), result);
-        (request.further_tasks, request.used) = (next, self.job.used.totals());
+    async fn complete(&self, completion: Completion, parts: Vec<Submit>) -> Result<TaskEnd, Error> {
+        let parts = parts.into_iter().map(Submit::into_request);
+        let mut parts = parts.collect::<Result<Vec<_>, _>>()?;
+        let mut request = completion.into_request(&self.task)?;
+        request.next_task = request.next_task.or_else(|| parts.pop());
+        let count = parts.len() + usize::from(request.next_task.is_some());
+        request.further_tasks = parts;
+        let reported = self.job.used.totals().into_iter();
+        request.used = reported.chain(request.used).collect();
         request.handler = self.run.final_report();
         request.read_signals = self.job.journal.read_signals(count > 0);
 
@@ -111,7 +128,11 @@ impl HeldTask {
     /// Sends a completion or a move. Finished work outlasts an outage of any length, unless the task has been claimed
     /// again.
     pub(super) async fn send_success(&self, mut act: Act) -> Result<(), Error> {
-        let has_expired = || self.has_expired.load(Ordering::Relaxed);
+        // This also reads the clock, because after a stall, the server's notice can precede the timer.
+        let has_expired = || {
+            self.has_expired.load(Ordering::Relaxed)
+                || self.lease_start().elapsed() >= self.session.settings.lease
+        };
         // Such a move is repeated unchanged, so that its idempotency key reveals whether it has taken effect.
         let mut may_have_moved = false;
         let mut requires_state = true;
@@ -130,6 +151,18 @@ impl HeldTask {
             let Err(error) = sent.await else {
                 return Ok(());
             };
+            match (error.reason(), &mut act) {
+                // An earlier try of the move has reached the server.
+                (Some("idempotency_key_reused"), _) => return Err(Error::NotFound),
+                (Some("message_too_large"), Act::Complete(request)) if request.result.is_some() => {
+                    let bytes = request.result.take().unwrap_or_default().len();
+                    request.result_missing = format!(
+                        "the server's --max-message is too small for a result of {bytes} bytes"
+                    );
+                    continue;
+                }
+                _ => {}
+            }
             let is_outage = matches!(error, Error::Unavailable { .. }) && !error.is_temporary();
             may_have_moved = is_outage && matches!(act, Act::Update(_));
             if is_outage && !session.stopping.is_cancelled() {
@@ -147,7 +180,7 @@ impl HeldTask {
         let failure = match uncaught {
             // The server archives the task as canceled.
             Uncaught::Canceled => {
-                let completed = Box::pin(self.complete(None, Vec::new())).await;
+                let completed = Box::pin(self.complete(Completion::default(), Vec::new())).await;
                 return completed.unwrap_or_else(|error| self.unconfirmed(&error));
             }
             Uncaught::Retry => failure,
@@ -194,8 +227,12 @@ impl HeldTask {
                 ..Default::default()
             }),
         };
+        let end = match request.not_tried {
+            true => TaskEnd::NotTried,
+            false => TaskEnd::GivenBack,
+        };
         let progress = Box::pin(self.store_progress());
-        let failure = self.end_lease(Act::Fail(request), TaskEnd::GivenBack);
+        let failure = self.end_lease(Act::Fail(request), end);
         // A stream carries both in one message, in the order in which they are first polled.
         if self.session.is_streaming() {
             return tokio::join!(progress, failure).1;
@@ -220,6 +257,10 @@ impl HeldTask {
 
     /// Releases an unfinished task, unless its lease is lost.
     pub(super) async fn release(&self) -> TaskEnd {
+        self.release_as(!self.is_withdrawn()).await
+    }
+
+    async fn release_as(&self, has_begun: bool) -> TaskEnd {
         if self.lost.is_cancelled() {
             tracing::warn!(uuid = %self.task.uuid, attempt = self.task.attempt, "lease lost");
             return TaskEnd::Lost;
@@ -232,7 +273,7 @@ impl HeldTask {
             self.session.drained.cancelled().await;
         }
         let mut request = self.release_request();
-        request.has_begun = !self.is_withdrawn();
+        request.has_begun = has_begun;
         self.end_lease(Act::Release(request), TaskEnd::Released)
             .await
     }
@@ -271,10 +312,16 @@ impl HeldTask {
         }
     }
 
+    fn emit(&self, event: Event<'_>) {
+        self.session.client.nodes.options().emit(event);
+    }
+
     /// If the task is still held, its lease will expire.
     fn unconfirmed(&self, error: &Error) -> TaskEnd {
         let Task { uuid, attempt, .. } = *self.task;
         tracing::warn!(%uuid, attempt, %error, "the task's outcome was rejected or not confirmed");
+        let task = &self.task;
+        self.emit(Event::OutcomeUnconfirmed { task, error });
         match error.is_lost() {
             true => TaskEnd::Lost,
             false => TaskEnd::Unknown,

@@ -58,11 +58,12 @@ impl Session {
         }
     }
 
-    /// The number of tasks that fill the slots without abandoned handlers.
+    /// The number of tasks that fill the allowed slots without abandoned handlers.
     pub(super) fn usable_capacity(&self) -> u32 {
         let count = self.state().abandoned_handlers;
         let occupied = count.saturating_sub(self.settings.max_abandoned);
-        MAX_HELD.min(self.settings.concurrency.saturating_sub(occupied) * self.settings.batch_size)
+        let slots = self.settings.allowed_slots().saturating_sub(occupied);
+        MAX_HELD.min(slots * self.settings.batch_size)
     }
 }
 

@@ -15,11 +15,11 @@ use uuid::Uuid;
 use super::Settings;
 use super::handler_run::HandlerRun;
 use crate::logging::throttle::LogThrottle;
-use crate::proto::WorkAnswer;
 use crate::proto::work_act::Act;
+use crate::proto::{UpdateTaskRequest, WorkAnswer};
 use crate::retry::jittered;
 use crate::task_logs::Attempts;
-use crate::{Client, Error, Task, proto};
+use crate::{Client, Error, Event, Task, proto};
 
 mod abandoned;
 mod polling;
@@ -96,8 +96,20 @@ struct State {
     /// Attempts whose handlers outlived their slots, until the server reports their leases as lost.
     abandoned: HashSet<(Uuid, i64)>,
     /// The stream's operations, by id. One that is removed without a response continues as a unary call.
-    pending: BTreeMap<i64, (Act, oneshot::Sender<WorkAnswer>)>,
+    pending: BTreeMap<i64, Operation>,
     last_id: i64,
+}
+
+struct Operation {
+    act: Act,
+    /// The idempotency key of a move. The attempt suffices for other operations.
+    key: String,
+    reply: oneshot::Sender<WorkAnswer>,
+}
+
+/// Whether an update ends its attempt, unlike a checkpoint.
+fn is_move(update: &UpdateTaskRequest) -> bool {
+    update.new_state != update.current_state
 }
 
 impl State {
@@ -122,7 +134,9 @@ impl Session {
         logs: Arc<Attempts>,
         arrivals: mpsc::UnboundedSender<Arrival>,
     ) -> Self {
-        client.nodes.describe_worker(settings.capacity());
+        client
+            .nodes
+            .describe_worker(settings.client_name, settings.capacity());
         Self {
             client,
             settings,
@@ -149,13 +163,17 @@ impl Session {
         let (nodes, mut tries) = (&self.client.nodes, 0);
         loop {
             let node = nodes.preferred();
-            let status = self.stream(node, &mut tries).await;
+            let Err(status) = self.stream(node, &mut tries).await else {
+                sleep(jittered(INITIAL_BACKOFF)).await;
+                continue;
+            };
             match status.code() {
                 Code::Unimplemented => match self.poll().await {
                     Ok(()) => continue,
                     Err(error) => return error,
                 },
                 Code::InvalidArgument | Code::PermissionDenied if !self.state().was_accepted => {
+                    nodes.report_failure(node, &status);
                     return status.into();
                 }
                 // Either the token or the server's access file may change, so the worker keeps trying.
@@ -164,6 +182,15 @@ impl Session {
             }
             tries += 1;
             sleep(nodes.record_failure(node, &status, tries)).await;
+        }
+    }
+
+    /// Adjusts the claims whenever the application changes the concurrency limit.
+    pub async fn follow_concurrency_limit(self: Arc<Self>) {
+        if let Some(mut limit) = self.settings.concurrency_limit.clone() {
+            while limit.changed().await.is_ok() {
+                self.changed.notify_one();
+            }
         }
     }
 
@@ -281,17 +308,29 @@ impl Session {
         }
     }
 
-    /// Makes a pending completion independent of the task's state. Otherwise it would be rejected after a reconnect,
+    /// Makes a pending completion or move independent of the task's state. Otherwise it would be rejected after a reconnect,
     /// and the same message would claim the task again.
     pub fn expire(&self, task: &Task) {
         let uuid = task.uuid.to_string();
-        for (act, _) in self.state().pending.values_mut() {
-            if let Act::Complete(request) = act
-                && (&request.uuid, request.attempt) == (&uuid, task.attempt)
-            {
-                request.current_state.clear();
+        let is_own = |other: &str, attempt| other == uuid && attempt == task.attempt;
+        for operation in self.state().pending.values_mut() {
+            match &mut operation.act {
+                Act::Complete(done) if is_own(&done.uuid, done.attempt) => {
+                    done.current_state.clear()
+                }
+                // The key stays, so the server rejects this request if an earlier try has reached it.
+                Act::Update(update) if is_move(update) && is_own(&update.uuid, update.attempt) => {
+                    update.current_state.clear();
+                }
+                _ => {}
             }
         }
+    }
+
+    /// Every try of the same request has the same idempotency key, on any stream and in any call.
+    fn key_of(&self, update: &UpdateTaskRequest) -> String {
+        let is_late = update.current_state.is_empty();
+        format!("{}-{}-{is_late}-{}", update.uuid, update.attempt, self.name)
     }
 
     fn set_capabilities(&self, capabilities: &[String]) {
@@ -330,6 +369,8 @@ impl Session {
             };
             if self.rejection_log.should_log() {
                 tracing::warn!(uuid = %task.uuid, %error, "holding a task until the server accepts its operation");
+                let (options, error) = (self.client.nodes.options(), &error);
+                options.emit(Event::OperationDelayed { task, error });
             }
             let delay = pause / 2 + jittered(pause / 2);
             if timeout(delay, &mut end).await.is_ok() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
-use super::{MAX_BACKOFF, Session, abandoned};
+use super::{DRAIN_TIMEOUT, MAX_BACKOFF, Session, abandoned};
 use crate::error::retry_after;
 use crate::proto::work_act::Act;
 use crate::proto::{UpdateTaskRequest, WorkAnswer};
@@ -30,6 +30,10 @@ impl Session {
             Some(Ok(())) => return Ok(()),
             Some(Err(error)) => error,
         };
+        if let Error::Refused(status) = &error {
+            let nodes = &self.client.nodes;
+            nodes.report_failure(nodes.preferred(), status);
+        }
         let may_pass = matches!(&error, Error::Refused(status) if status.code() == Code::Unauthenticated)
             || matches!(error, Error::Exhausted(_))
             || self.state().was_accepted;
@@ -49,8 +53,7 @@ impl Session {
         // The first claim doesn't wait, so it shows immediately whether the server accepts the worker.
         let (end, mut wait) = (Instant::now() + POLLING_PERIOD, Duration::ZERO);
         while Instant::now() < end {
-            let held = self.state().held.len() as u32;
-            let free = self.usable_capacity().saturating_sub(held);
+            let free = self.free_capacity();
             if free == 0 || self.stopping.is_cancelled() {
                 self.changed.notified().await;
                 continue;
@@ -60,7 +63,10 @@ impl Session {
             let call =
                 CallPolicy::write().with_header(abandoned::header(self.abandoned_handlers()));
             let (max, asked) = (free.min(MAX_CLAIMED), Instant::now());
-            let response = self.client.send_claim(claim, max, call).await?;
+            let response = tokio::select! {
+                response = self.client.send_claim(claim, max, call) => response?,
+                () = self.claim_is_unwanted(max) => continue,
+            };
             (self.state().was_accepted, wait) = (true, CLAIM_WAIT);
             if !response.message.tasks.is_empty() {
                 self.set_capabilities(&response.message.capabilities);
@@ -71,11 +77,21 @@ impl Session {
         Ok(())
     }
 
-    /// Every try of the same request has the same idempotency key, even after the client has given up on a call.
+    pub(super) fn free_capacity(&self) -> u32 {
+        let held = self.state().held.len() as u32;
+        self.usable_capacity().saturating_sub(held)
+    }
+
+    /// Returns shortly after the capacity has fallen below a claim's size, so that tasks in transit still arrive.
+    async fn claim_is_unwanted(&self, size: u32) {
+        while self.free_capacity() >= size {
+            self.changed.notified().await;
+        }
+        sleep(DRAIN_TIMEOUT).await;
+    }
+
     async fn send_move(&self, request: UpdateTaskRequest) -> Result<(), Error> {
-        let (uuid, attempt) = (&request.uuid, request.attempt);
-        let is_late = request.current_state.is_empty();
-        let call = CallPolicy::with_key(format!("{uuid}-{attempt}-{is_late}-{}", self.name))?;
+        let call = CallPolicy::with_key(self.key_of(&request))?;
         let nodes = &self.client.nodes;
         let response = nodes.call(&call, request, NodeClient::update_task).await?;
         response.message.task.map(drop).ok_or(Error::NotFound)
