@@ -49,6 +49,7 @@ select_for() {
 
     clients/python/*/test_*.py)              lint python; whole "$1" ;;
     clients/python/*)                        lint python; fast python; ci clients applications ;;
+    clients/rust/src/*)                      server; lint clippy; fast rust tests/e2e/workers; ci clients cli ;;
     clients/rust/*)                          lint rustfmt clippy; fast rust; ci clients ;;
     clients/go/*)                            lint go; whole tests/python/languages/test_go.py::test_its_own_tests; ci clients languages ;;
     clients/typescript/*)                    lint typescript; whole tests/python/languages/test_typescript.py::test_its_own_tests; ci clients languages ;;

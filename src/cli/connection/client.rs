@@ -1,6 +1,7 @@
 //! A client command's connection to the server, and its error handling.
 
 use std::cell::Cell;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -34,7 +35,7 @@ pub const SHARED_OPTIONS_HEADING: &str = "Connection and output";
 /// How long the only address may be silent before a long-lived connection to it is reopened.
 const MAX_SILENCE: Duration = Duration::from_secs(20);
 /// The largest response that is accepted: as large as a server can be configured to send.
-const MAX_MESSAGE_BYTES: usize = 1 << 30;
+pub const MAX_MESSAGE_BYTES: usize = 1 << 30;
 /// Part of the error for a call that exceeds the `limits` of its caller in the access file.
 const CALLER_LIMIT_PHRASE: &str = "its limit on this node";
 
@@ -189,6 +190,10 @@ impl ClientFlags {
         Ok(flags
             .map(|(flag, value)| format!(" {flag} {}", shell_quote(&value)))
             .collect())
+    }
+
+    pub fn token_file(&self) -> Option<&Path> {
+        self.login.token_file.as_deref()
     }
 
     /// Loads the credentials.

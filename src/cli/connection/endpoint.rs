@@ -47,36 +47,44 @@ impl Dialer {
 
     /// Returns a connection that is opened on first use, and reopened whenever it breaks.
     pub fn connect_lazily(&self, target: &str) -> Result<Channel, CommandError> {
-        let endpoint = self.endpoint(target)?;
-        let channel = match &self.tls {
-            None => endpoint.connect_lazy(),
-            Some(tls) => endpoint.connect_with_connector_lazy(tls.clone()),
-        };
+        let channel = self.open_lazily(self.endpoint(target)?);
         Ok(InterceptedService::new(channel, self.token.clone()))
     }
 
+    /// Like `connect_lazily`, but without the token.
+    pub fn open_lazily(&self, endpoint: Endpoint) -> transport::Channel {
+        match &self.tls {
+            None => endpoint.connect_lazy(),
+            Some(tls) => endpoint.connect_with_connector_lazy(tls.clone()),
+        }
+    }
+
+    pub fn url(&self, target: &str) -> Result<String, CommandError> {
+        match (&self.tls, target.starts_with(HTTPS)) {
+            (Some(_), true) => Ok(target.to_owned()),
+            (Some(_), false) => Ok(format!("{HTTPS}{target}")),
+            (None, false) => Ok(format!("http://{target}")),
+            (None, true) => Err(CommandError::Usage(format!(
+                "{target} requires the CA certificates that verify the server\nhint: pass --tls-ca or set \
+                 CORNDOGS_TLS_CA; for a public CA, use the system's file, such as /etc/ssl/certs/ca-certificates.crt"
+            ))),
+        }
+    }
+
     pub fn endpoint(&self, target: &str) -> Result<Endpoint, CommandError> {
-        let url = match (&self.tls, target.starts_with(HTTPS)) {
-            (Some(_), true) => target.to_owned(),
-            (Some(_), false) => format!("{HTTPS}{target}"),
-            (None, false) => format!("http://{target}"),
-            (None, true) => {
-                return Err(CommandError::Usage(format!(
-                    "{target} requires the CA certificates that verify the server\nhint: pass --tls-ca or set \
-                     CORNDOGS_TLS_CA; for a public CA, use the system's file, such as /etc/ssl/certs/ca-certificates.crt"
-                )));
-            }
-        };
-        let endpoint = Endpoint::from_shared(url)
-            .map_err(|error| connect_error(target, &format_error_chain(&error)))?
-            .tcp_nodelay(true);
-        Ok(match self.max_silence {
+        let endpoint = Endpoint::from_shared(self.url(target)?)
+            .map_err(|error| connect_error(target, &format_error_chain(&error)))?;
+        Ok(self.with_pings(endpoint.tcp_nodelay(true)))
+    }
+
+    pub fn with_pings(&self, endpoint: Endpoint) -> Endpoint {
+        match self.max_silence {
             Some(silence) => endpoint
                 .connect_timeout(silence)
                 .http2_keep_alive_interval(silence / 2)
                 .keep_alive_timeout(silence / 2),
             None => endpoint,
-        })
+        }
     }
 }
 

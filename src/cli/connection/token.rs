@@ -15,7 +15,7 @@ const TOKEN_FILE_ENV_VAR: &str = "CORNDOGS_TOKEN_FILE";
 pub struct TokenFlag {
     /// Authenticate with the token in this file [default: the environment variable CORNDOGS_TOKEN_FILE, else none].
     #[arg(long, value_name = "FILE")]
-    token_file: Option<PathBuf>,
+    pub(super) token_file: Option<PathBuf>,
 }
 
 impl TokenFlag {

@@ -1,40 +1,34 @@
 //! `corndogs work`: a worker whose handler is a program or an HTTP endpoint, in any language.
 
+mod connection;
 mod handler;
-mod leases;
-mod logs;
-mod rejections;
-mod reports;
-mod session;
+mod log_mode;
 mod shutdown;
-mod slots;
 mod worker;
 
 use std::ffi::OsString;
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, value_parser};
+use corndogs_client::{Summary, Worker};
 use corndogs_clock::background;
 use corndogs_console::CommandError;
 use corndogs_console::notice::{make_output_nonblocking, print_note};
 
 use crate::cli::connection::client::{ClientFlags, parse_deadline};
 use crate::cli::flags::amounts::collect_units;
-use crate::cli::flags::request_fields::{claim_queues, parse_list_item};
+use crate::cli::flags::request_fields::parse_list_item;
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::name_hints;
 use crate::config::value::parse_duration;
-use crate::proto::v1alpha1::GetNextTaskRequest;
 use crate::systemd;
 pub use handler::guard::{COMMAND as GUARD, GuardProcess};
 use handler::program::Program;
 use handler::push_flags::PushFlags;
 use handler::route::NextState;
-use leases::Leases;
-use logs::{LogMode, Sender, TaskLogs};
-use session::{CLAIM_WAIT, Session};
-use shutdown::StopSignals;
+use log_mode::LogMode;
+use shutdown::{Shutdown, StopSignals};
 
 /// Start a worker that runs a program or calls a URL for each task
 ///
@@ -142,12 +136,17 @@ fn parse_weight(text: &str) -> Result<(String, i64), &'static str> {
         .ok_or("must be NAME=NUMBER, such as mail=3")
 }
 
-fn summary(leases: &Leases) -> String {
-    let (completed, failed) = (leases.completed, leases.failed);
-    match leases.moved {
+fn report(summary: Summary) -> CommandOutput {
+    if summary.unknown > 0 {
+        print_note(
+            "the server is not responding; other workers can claim the tasks when their leases expire",
+        );
+    }
+    let (completed, failed) = (summary.completed, summary.given_back + summary.dead);
+    CommandOutput::from_text(String::new()).with_note(&match summary.moved {
         0 => format!("stopped: {completed} completed, {failed} failed"),
         moved => format!("stopped: {completed} completed, {moved} moved, {failed} failed"),
-    }
+    })
 }
 
 impl RunWorker {
@@ -159,56 +158,42 @@ impl RunWorker {
             );
         }
         let next_state = NextState::new(self.next_state.clone(), &self.current_state)?;
-        let logs = Rc::new(TaskLogs::new(self.log_mode()?));
+        let (logs, shutdown) = (self.log_mode()?, Arc::<Shutdown>::default());
         let signals = StopSignals::listen().await.map_err(|error| {
             CommandError::Failed(format!("cannot install signal handlers: {error}"))
         })?;
         make_output_nonblocking()?;
-        let (claim, address) = (self.claim_request()?, self.client.addresses()?.join(","));
+        let (name, queues) = (self.name(), self.queue_names());
+        let worker = self.build_worker(&queues, shutdown.clone())?;
+        let worker = worker.name(&name).task_logs(logs.into());
         let push = self.push.load(self.time_limit, next_state.clone())?;
-        let flags = Rc::new(self.client);
-        let session = Session::new(
-            flags.clone(),
-            claim.clone(),
-            self.jobs.into(),
-            push.is_some(),
-        )?;
-        let queues: Vec<&str> = claim_queues(&claim).collect();
-        print_note(&format!(
-            "{} is waiting for tasks in {}",
-            claim.worker,
-            match queues.as_slice() {
-                [] => "the default queue".to_owned(),
-                queues => queues.join(", "),
-            }
-        ));
+        let queues = match queues.join(", ") {
+            queues if queues.is_empty() => "the default queue".to_owned(),
+            queues => queues,
+        };
+        print_note(&format!("{name} is waiting for tasks in {queues}"));
         systemd::notify("READY=1");
         background::spawn(systemd::feed_watchdog());
 
-        let mut leases = Leases::new(self.lease);
         if let Some(push) = push {
-            worker::run(push, session, &mut leases, signals).await?;
-        } else {
-            let program = Program::new(
-                self.command,
-                address,
-                self.time_limit,
-                self.grace,
-                logs.clone(),
-                next_state,
-            );
-            leases.logs = logs.clone();
-            let mut sender = Sender::new(logs, flags);
-            let result = tokio::select! {
-                result = worker::run(program, session, &mut leases, signals) => result,
-                never = sender.run() => match never {},
-            };
-            sender.flush().await;
-            result?;
-            // Unlike a throttled request, such a program has exited with an error.
-            leases.failed += leases.untried;
+            let worker = worker.client_name(concat!("cli/", env!("CARGO_PKG_VERSION"), "+push"));
+            let mut summary = worker::run(worker, push, shutdown, signals).await?;
+            // Unlike a program that has exited with an error, a throttled request has not failed.
+            summary.given_back -= summary.not_tried;
+            return Ok(report(summary));
         }
-        Ok(CommandOutput::from_text(String::new()).with_note(&summary(&leases)))
+        let program = Program::new(
+            self.command,
+            self.client.addresses()?.join(","),
+            self.time_limit,
+            self.grace,
+            logs != LogMode::Off,
+            next_state,
+        );
+        let worker = worker.client_name(concat!("cli/", env!("CARGO_PKG_VERSION")));
+        worker::run(worker, program, shutdown, signals)
+            .await
+            .map(report)
     }
 
     fn log_mode(&self) -> Result<LogMode, CommandError> {
@@ -222,12 +207,26 @@ impl RunWorker {
         }
     }
 
-    fn claim_request(&self) -> Result<GetNextTaskRequest, CommandError> {
-        let name = self.worker.clone().unwrap_or_else(|| {
+    fn name(&self) -> String {
+        self.worker.clone().unwrap_or_else(|| {
             let system = rustix::system::uname();
             let machine = system.nodename().to_string_lossy().into_owned();
             format!("{machine}-{}", std::process::id())
-        });
+        })
+    }
+
+    fn queue_names(&self) -> Vec<String> {
+        let weighted = self.queue_weight.iter().map(|(name, _)| name);
+        let is_new = |name: &&String| !self.queue.contains(name) && !self.queues.contains(name);
+        let names = self.queue.iter().chain(weighted.filter(is_new));
+        names.chain(&self.queues).cloned().collect()
+    }
+
+    fn build_worker(
+        &self,
+        queues: &[String],
+        shutdown: Arc<Shutdown>,
+    ) -> Result<Worker, CommandError> {
         name_hints::warn_if_invisible(
             self.queue
                 .iter()
@@ -235,19 +234,16 @@ impl RunWorker {
                 .chain(&self.next_state)
                 .chain(&self.queues),
         );
-        let mut queues = self.queue.iter().cloned();
-        let queue_weights = collect_units("--queue-weight", self.queue_weight.clone())?;
-        let is_new = |name: &&String| !self.queue.contains(name) && !self.queues.contains(name);
-        let further = queue_weights.keys().filter(is_new).chain(&self.queues);
-        Ok(GetNextTaskRequest {
-            queue: queues.next().unwrap_or_default(),
-            queues: queues.chain(further.cloned()).collect(),
-            queue_weights,
-            current_state: self.current_state.clone(),
-            worker: name,
-            override_timeout: self.lease.as_secs().cast_signed(),
-            wait_ms: CLAIM_WAIT.as_millis() as i64,
-            ..GetNextTaskRequest::default()
-        })
+        let weights = collect_units("--queue-weight", self.queue_weight.clone())?;
+        // The server rejects a weight that is out of range.
+        let to_weight = |(name, weight)| (name, u32::try_from(weight).unwrap_or(u32::MAX));
+        let client = connection::client(&self.client, shutdown)?;
+        let mut queues = queues.iter().cloned();
+        Ok(Worker::new(client, queues.next().unwrap_or_default())
+            .queues(queues)
+            .queue_weights(weights.into_iter().map(to_weight))
+            .state(&self.current_state)
+            .concurrency(self.jobs.into())
+            .lease(self.lease))
     }
 }

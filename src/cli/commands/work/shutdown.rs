@@ -1,27 +1,53 @@
-//! The signals that stop a worker.
+//! The signals and errors that stop a worker.
 
 use std::time::Duration;
 use std::{fs, io};
 
+use corndogs_client::CancellationToken;
+use corndogs_console::CommandError;
 use corndogs_console::notice::print_note;
 use futures::future::OptionFuture;
+use parking_lot::Mutex;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::{clock, systemd};
 
-/// How long a worker in forced shutdown keeps trying to report outcomes to the server.
-pub const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A signal this soon after the first is a duplicate: wrappers such as `npm run` and `timeout` forward a signal that the
 /// whole process group has already received.
 const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 
-/// The level of shutdown that signals have requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ShutdownLevel {
     /// Graceful shutdown: the worker claims no more tasks.
     Stop,
     /// Forced shutdown: the worker also terminates its handlers.
     Hurry,
+}
+
+#[derive(Default)]
+pub struct Shutdown {
+    pub requested: CancellationToken,
+    pub forced: CancellationToken,
+    error: Mutex<Option<CommandError>>,
+}
+
+impl Shutdown {
+    pub fn request(&self, level: ShutdownLevel) {
+        self.requested.cancel();
+        if level == ShutdownLevel::Hurry {
+            self.forced.cancel();
+        }
+    }
+
+    /// Requests a shutdown, after which the command fails with the first such error.
+    pub fn fail(&self, error: CommandError, level: ShutdownLevel) {
+        self.error.lock().get_or_insert(error);
+        self.request(level);
+    }
+
+    pub fn take_error(&self) -> Result<(), CommandError> {
+        self.error.lock().take().map_or(Ok(()), Err)
+    }
 }
 
 /// Listens for Ctrl-C, SIGTERM and SIGHUP.
@@ -64,7 +90,7 @@ impl StopSignals {
 }
 
 /// Logs the tasks that a graceful shutdown waits for.
-pub fn log_tasks_in_flight(uuids: Vec<&str>) {
+pub fn log_tasks_in_flight(uuids: Vec<String>) {
     let count = uuids.len();
     if count > 0 {
         print_note(&format!(

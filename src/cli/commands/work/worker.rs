@@ -1,74 +1,118 @@
-//! The event loop that connects the session, the leases and the slots.
+//! Runs a handler on the Rust client's worker, until a signal or an error stops it.
 
-use std::pin::pin;
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
 
+use corndogs_client::{Job, Outcome, Summary, Uuid, Worker};
 use corndogs_console::CommandError;
-use corndogs_console::notice::print_note;
-use tokio::time::{MissedTickBehavior, interval};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::sleep;
 
-use super::handler::{Handler, release};
-use super::leases::{Leases, State, TICK};
-use super::session::Session;
-use super::shutdown::{FINAL_REPORT_TIMEOUT, ShutdownLevel, StopSignals, log_tasks_in_flight};
-use super::slots::Slots;
-use crate::clock;
-use crate::proto::v1alpha1::work_act::Act;
+use super::handler::{Handler, log, overrun_message};
+use super::shutdown::{Shutdown, ShutdownLevel, StopSignals, log_tasks_in_flight};
 
-/// Processes tasks until a signal stops the worker.
+/// How often the handler's capacity is checked, besides after each attempt.
+const CAPACITY_INTERVAL: Duration = Duration::from_millis(100);
+
+struct Runner<H> {
+    handler: H,
+    capacity: watch::Sender<u32>,
+    shutdown: Arc<Shutdown>,
+    running: Mutex<BTreeSet<(Uuid, i64)>>,
+}
+
 pub async fn run(
+    worker: Worker,
     handler: impl Handler,
-    mut session: Session,
-    leases: &mut Leases,
-    mut signals: StopSignals,
-) -> Result<(), CommandError> {
-    let mut slots = Slots::new(&handler, session.slots);
-    let mut maintenance = pin!(handler.maintain());
-    let mut ticks = interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut result, mut is_forced, mut exit_at) = (Ok(()), false, None);
-    loop {
-        let mut connection = Ok(());
-        tokio::select! {
-            received = session.receive(leases) => connection = received,
-            Some(finished) = slots.finished() => for (task, outcome) in finished {
-                let act = outcome.unwrap_or_else(|error| {
-                    (result, slots.count) = (Err(error), 0);
-                    Act::Release(release(&task, false))
-                });
-                leases.finish(&task, act);
-            },
-            level = signals.next() => {
-                (slots.count, is_forced) = (0, is_forced || level == ShutdownLevel::Hurry);
-                match is_forced {
-                    true => leases.interrupt_all(),
-                    false => log_tasks_in_flight(leases.uuids(State::Running).collect()),
-                }
-            }
-            _ = ticks.tick() => connection = session.check_silence(clock::monotonic()),
-            never = &mut maintenance => match never {},
-        }
-        if let Err(error) = connection.or_else(|status| session.recover(&status)) {
-            (result, slots.count, is_forced) = (Err(error), 0, true);
-            leases.interrupt_all();
-        }
+    shutdown: Arc<Shutdown>,
+    signals: StopSignals,
+) -> Result<Summary, CommandError> {
+    let runner = Arc::new(Runner {
+        capacity: watch::Sender::new(handler.capacity()),
+        handler,
+        shutdown: shutdown.clone(),
+        running: Mutex::default(),
+    });
+    // The worker's thread may outlive this function, but the handler must clean up before the process exits.
+    let shared = Arc::downgrade(&runner);
+    let worker = worker
+        .concurrency_limit(runner.capacity.subscribe())
+        .wait_for_handlers()
+        .grace(Duration::MAX)
+        .end_grace_on(shutdown.forced.clone())
+        .run_until(shutdown.requested.cancelled(), move |job| {
+            let runner = shared.upgrade().ok_or("the worker has stopped");
+            async move { Ok::<_, &str>(runner?.run_attempt(job).await) }
+        });
 
-        let (now, is_stopping) = (clock::monotonic(), slots.count == 0);
-        leases.maintain(now);
-        let wanted = slots.fill(leases);
-        session.send(leases, (!is_stopping).then_some(wanted));
+    let result = tokio::select! {
+        result = worker => result,
+        never = runner.handler.maintain() => match never {},
+        never = runner.follow_capacity() => match never {},
+        never = runner.follow_signals(signals) => match never {},
+    };
+    shutdown.take_error()?;
+    result.map_err(|error| CommandError::Failed(error.to_string()))
+}
 
-        // Only a forced shutdown gives up on outcomes that the server has not acknowledged.
-        if is_stopping && slots.is_idle() && (is_forced || !leases.has_begun()) {
-            let is_overdue = now > *exit_at.get_or_insert(now + FINAL_REPORT_TIMEOUT);
-            if is_overdue || (leases.is_settled() && !session.expects_tasks()) {
-                break;
+impl<H: Handler> Runner<H> {
+    async fn run_attempt(&self, job: Job) -> Outcome {
+        let attempt = (job.task().uuid, job.task().attempt);
+        self.running.lock().insert(attempt);
+        let result = tokio::select! {
+            biased;
+            never = self.log_interruption(&job) => match never {},
+            result = self.handler.run(&job) => result,
+        };
+        self.running.lock().remove(&attempt);
+        self.update_capacity();
+
+        match result {
+            Ok(outcome) => outcome,
+            Err(error) => {
+                self.shutdown.fail(error, ShutdownLevel::Stop);
+                // Until then, this worker would claim the task again.
+                job.stopping().cancelled().await;
+                Outcome::Release { has_begun: false }
             }
         }
     }
-    if !leases.is_empty() {
-        print_note(
-            "the server is not responding; other workers can claim the tasks when their leases expire",
-        );
+
+    async fn log_interruption(&self, job: &Job) -> Infallible {
+        job.cancelled().cancelled().await;
+        if let Some(limit) = job.exceeded_time_limit() {
+            log(job.task(), &overrun_message(limit));
+        } else if !self.shutdown.forced.is_cancelled() {
+            let text = "the task was canceled or its lease was lost; aborting the attempt";
+            log(job.task(), text);
+        }
+        pending().await
     }
-    result
+
+    fn update_capacity(&self) {
+        let capacity = self.handler.capacity();
+        self.capacity
+            .send_if_modified(|known| std::mem::replace(known, capacity) != capacity);
+    }
+
+    async fn follow_capacity(&self) -> Infallible {
+        loop {
+            sleep(CAPACITY_INTERVAL).await;
+            self.update_capacity();
+        }
+    }
+
+    async fn follow_signals(&self, mut signals: StopSignals) -> Infallible {
+        loop {
+            self.shutdown.request(signals.next().await);
+            if !self.shutdown.forced.is_cancelled() {
+                let running = self.running.lock();
+                log_tasks_in_flight(running.iter().map(|(uuid, _)| uuid.to_string()).collect());
+            }
+        }
+    }
 }

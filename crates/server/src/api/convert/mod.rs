@@ -20,3 +20,5 @@ pub(super) mod submit;
 pub(crate) mod translator;
 pub mod update_warnings;
 pub mod validate;
+
+pub use limit_fields::parse_costs;

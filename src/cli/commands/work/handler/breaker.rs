@@ -30,10 +30,10 @@ impl Breaker {
         (1..=self.failed_tasks).contains(&self.threshold)
     }
 
-    pub fn capacity(&self, now: Duration) -> usize {
+    pub fn capacity(&self, now: Duration) -> u32 {
         match self.is_open() {
-            true => usize::from(now >= self.paused_until),
-            false => usize::MAX,
+            true => u32::from(now >= self.paused_until),
+            false => u32::MAX,
         }
     }
 
@@ -72,7 +72,7 @@ mod tests {
         assert_eq!(breaker.capacity(Duration::ZERO), 0);
         assert_eq!(breaker.capacity(breaker.paused_until), 1);
         breaker.close();
-        assert_eq!(breaker.capacity(Duration::ZERO), usize::MAX);
+        assert_eq!(breaker.capacity(Duration::ZERO), u32::MAX);
         assert_eq!(fail(&mut Breaker::new(0), false), 0);
     }
 

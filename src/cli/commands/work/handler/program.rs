@@ -5,13 +5,13 @@ use std::convert::Infallible;
 use std::ffi::OsString;
 use std::io;
 use std::process::{ExitStatus, Stdio};
-use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use bytes::Bytes;
+use corndogs_client::{Completion, Failure, Job, Outcome, Task, TaskLogWriter, task_log_writer};
 use corndogs_clock::background;
 use corndogs_console::CommandError;
+use corndogs_server::api::convert::parse_costs;
 use corndogs_server::api::convert::results::MAX_RESULT_BYTES;
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
@@ -22,22 +22,17 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::guard::GuardHandle;
+use super::lines::timestamp;
 use super::orphans::{HandlerPids, RunningHandler};
 use super::report::{self, ReportDir, ReportFile};
 use super::route::{NextState, Route};
-use super::{
-    Handler, Interrupt, failure, log, overrun_message, permanent_failure, release, stderr, streams,
-};
-use crate::cli::commands::work::logs::{SharedLog, TaskLogs};
+use super::{Handler, interrupted, log, overrun_message, stderr, streams};
 use crate::cli::connection::address::ADDRESS_ENV_VAR;
-use crate::cli::flags::task_ref::TaskRef;
 use crate::cli::flags::trace_context;
 use crate::cli::output::time_format::rfc3339;
+use crate::clock;
 use crate::output::STDOUT;
-use crate::proto::v1alpha1::work_act::Act;
-use crate::proto::v1alpha1::{
-    CompleteTaskRequest, ErrorDetails, FailTaskRequest, ReleaseTaskRequest, Task,
-};
+use crate::proto::v1alpha1::FailTaskRequest;
 
 /// How long to wait for EOF on stderr after the program has exited, because another process may keep it open.
 const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -54,7 +49,7 @@ pub struct Program {
     started: HandlerPids,
     guarded: Arc<GuardHandle>,
     reports: ReportDir,
-    logs: Rc<TaskLogs>,
+    stores_logs: bool,
     next_state: NextState,
 }
 
@@ -71,18 +66,19 @@ struct Process {
     /// Collects the program's stdout, if it is to be the task's result.
     printed: Option<JoinHandle<Vec<u8>>>,
     report: ReportFile,
-    log: Option<SharedLog>,
+    log: Option<TaskLogWriter>,
 }
 
 impl Handler for Program {
-    async fn run(&self, task: &Task, interrupt: Interrupt) -> Result<Act, CommandError> {
+    async fn run(&self, job: &Job) -> Result<Outcome, CommandError> {
+        let task = job.task();
         self.next_state.check_task(task)?;
         let mut process = self.spawn(task).map_err(|error| self.spawn_error(&error))?;
-        let mut error_details = None;
+        let mut stack_trace = None;
         let (cause, stderr) = tokio::select! {
             biased;
             ended = process.wait() => match ended {
-                Ok(status) if status.success() => return Ok(process.success(task, &self.next_state).await),
+                Ok(status) if status.success() => return Ok(process.success(job, &self.next_state).await),
                 // A killed program has not written its own error.
                 Ok(status) if status.code().is_none() => {
                     let cause = status.to_string();
@@ -100,38 +96,36 @@ impl Handler for Program {
                 let message = stderr::cause_with_tail(&cause, &process.said.lock());
                 (cause, message)
             }
-            limit = interrupt => if let Ok(limit) = limit {
+            limit = interrupted(job) => if let Some(limit) = limit {
                 process.terminate(self.grace).await;
                 process.drain_stderr().await;
                 // The server has stored its own message, and adds only these details.
-                error_details = Some(ErrorDetails {
-                    error_type: "time limit".into(),
-                    stack_trace: stderr::failure_message(&process.said.lock()),
-                    ..ErrorDetails::default()
-                });
+                stack_trace = Some(stderr::failure_message(&process.said.lock()));
                 (overrun_message(limit), String::new())
             } else {
                 // A worker that was paused can notice the end of the lease before that of the program.
                 if let Ok(Some(_)) = process.child.try_wait() && process.wait().await.is_ok_and(|status| status.success()) {
-                    return Ok(process.success(task, &self.next_state).await);
+                    return Ok(process.success(job, &self.next_state).await);
                 }
                 process.terminate(self.grace).await;
-                let used = process.read_report(task).used;
-                return Ok(Act::Release(ReleaseTaskRequest { used, ..release(task, true) }));
+                report_usage(job, process.read_report(task).used);
+                return Ok(Outcome::Release { has_begun: true });
             }
         };
 
         let failed = format!("attempt {} failed: {cause}", task.attempt);
         log(task, &failed);
-        process.log.iter().for_each(|log| log.lock().note(&failed));
-        let report = process.read_report(task);
-        Ok(Act::Fail(FailTaskRequest {
-            retry_after: report.retry_after,
-            used: report.used,
-            pause_limits: report.pause_limits,
-            not_tried: report.not_tried,
-            error_details,
-            ..failure(task, if stderr.is_empty() { cause } else { stderr })
+        if let Some(log) = &process.log {
+            log.append(&format!(
+                "{}corndogs: {failed}\n",
+                timestamp(clock::wall_ns())
+            ));
+        }
+        let message = if stderr.is_empty() { cause } else { stderr };
+        let failure = failure(message, process.read_report(task));
+        Ok(Outcome::Failed(match stack_trace {
+            Some(stack_trace) => failure.details("time limit", stack_trace),
+            None => failure,
         }))
     }
 
@@ -146,7 +140,7 @@ impl Program {
         address: String,
         time_limit: Option<Duration>,
         grace: Duration,
-        logs: Rc<TaskLogs>,
+        stores_logs: bool,
         next_state: NextState,
     ) -> Self {
         Self {
@@ -157,7 +151,7 @@ impl Program {
             started: HandlerPids::default(),
             guarded: Arc::default(),
             reports: ReportDir::new(),
-            logs,
+            stores_logs,
             next_state,
         }
     }
@@ -177,7 +171,10 @@ impl Program {
     }
 
     fn spawn(&self, task: &Task) -> io::Result<Process> {
-        let (report, log) = (self.reports.file_for(task), self.logs.find(task));
+        let (report, log) = (
+            self.reports.file_for(task.uuid, task.attempt),
+            self.stores_logs.then(task_log_writer),
+        );
         let mut words = self.words.iter();
         let mut command = Command::new(words.next().ok_or(io::ErrorKind::InvalidInput)?);
         command
@@ -277,26 +274,25 @@ impl Process {
         }
     }
 
-    /// Returns the program's stdout as the task's result, or the reason why it can't be used. Call it after the program
+    /// Returns a completion with the program's stdout as the result, or with the reason why it can't be used. Call it after the program
     /// has exited.
-    async fn take_result(&mut self) -> (Option<Bytes>, String) {
+    async fn take_result(&mut self) -> Completion {
+        let completion = Completion::default();
         let Some(printed) = self.printed.take() else {
-            return (None, String::new());
+            return completion;
         };
         match timeout(OUTPUT_DRAIN_TIMEOUT, printed).await {
             Ok(Ok(printed)) if printed.len() > MAX_RESULT_BYTES => {
                 let why = format!("the program printed more than {MAX_RESULT_BYTES} bytes");
-                (None, why)
+                completion.result_missing(why)
             }
-            Ok(Ok(printed)) => (Some(printed.into()), String::new()),
-            _ => (
-                None,
-                "another process still has the program's stdout open".into(),
-            ),
+            Ok(Ok(printed)) => completion.result(printed),
+            _ => completion.result_missing("another process still has the program's stdout open"),
         }
     }
 
-    async fn success(&mut self, task: &Task, next_state: &NextState) -> Act {
+    async fn success(&mut self, job: &Job, next_state: &NextState) -> Outcome {
+        let task = job.task();
         let report = self.report.read(next_state.is_set());
         let details = match report.route {
             Ok(_) => details_or_default(task, report.details),
@@ -306,21 +302,14 @@ impl Process {
             let text = "the program exited with code 0, so the retry in its report is ignored";
             log(task, text);
         }
-        let (result, result_missing) = self.take_result().await;
-        let completion = CompleteTaskRequest {
-            result,
-            result_missing,
-            used: details.used.clone(),
-            ..TaskRef::from(task).into()
-        };
-        let route = report.route;
-        let act = route.and_then(|route| next_state.routed_success(task, route, completion));
-        act.unwrap_or_else(|why| {
+        report_usage(job, details.used);
+        let (route, completion) = (report.route, self.take_result().await);
+        let outcome = route.and_then(|route| next_state.routed_success(task, route, completion));
+        outcome.unwrap_or_else(|why| {
             let message = format!("the program succeeded, but its report is invalid: {why}");
-            Act::Fail(FailTaskRequest {
-                used: details.used,
-                ..permanent_failure(task, &message)
-            })
+            log(task, &message);
+            // A retry would repeat finished work, and fail in the same way.
+            Outcome::Failed(Failure::because(stderr::failure_message(message.as_bytes())).dead())
         })
     }
 
@@ -351,9 +340,37 @@ impl Drop for Process {
     }
 }
 
-fn details_or_default(task: &Task, details: Result<FailTaskRequest, String>) -> FailTaskRequest {
+fn details_or_default<T: Default>(task: &Task, details: Result<T, String>) -> T {
     let warn = |error: &String| log(task, &format!("ignoring the program's report: {error}"));
     details.inspect_err(warn).unwrap_or_default()
+}
+
+/// The server would reject a success for invalid usage, although the work has been done.
+fn report_usage(job: &Job, used: BTreeMap<String, i64>) {
+    let used = parse_costs("used", used).map_err(|invalid| invalid.to_string());
+    for (unit, total) in details_or_default(job.task(), used) {
+        job.set_used(unit, total);
+    }
+}
+
+/// A failed attempt, on the terms of its report.
+fn failure(message: String, report: FailTaskRequest) -> Failure {
+    let mut failure = match Failure::because(message) {
+        failure if report.retry_after == 0 => failure,
+        failure if report.retry_after < 0 => failure.dead(),
+        failure => {
+            let delay = Duration::from_secs(report.retry_after.unsigned_abs());
+            failure.pause_limits(report.pause_limits, delay)
+        }
+    };
+    for (unit, amount) in report.used {
+        failure = failure.used(unit, amount);
+    }
+    if report.not_tried {
+        failure.not_tried()
+    } else {
+        failure
+    }
 }
 
 /// Reads all of a program's stdout. Keeps up to one byte more than the maximum result size, so that an oversized result
@@ -370,16 +387,20 @@ async fn collect_stdout(mut stdout: ChildStdout) -> Vec<u8> {
 /// The environment variables that describe a task to its handler. The payload is on stdin.
 fn task_env_vars(task: &Task) -> BTreeMap<String, String> {
     let metadata = serde_json::to_string(&task.metadata).unwrap_or_default();
+    let submit_time = task
+        .submit_time
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
     let own = [
-        ("UUID", task.uuid.clone()),
+        ("UUID", task.uuid.to_string()),
         ("QUEUE", task.queue.clone()),
-        ("STATE", task.current_state.clone()),
+        ("STATE", task.state.clone()),
         ("ATTEMPT", task.attempt.to_string()),
         ("FAILED_ATTEMPTS", task.failed_attempts.to_string()),
         ("MAX_ATTEMPTS", task.max_attempts.to_string()),
         ("WORKER", task.worker.clone()),
         ("PRIORITY", task.priority.to_string()),
-        ("SUBMIT_TIME", rfc3339(task.submit_time)),
+        ("SUBMIT_TIME", rfc3339(submit_time.as_nanos() as i64)),
         ("UNIQUE_KEY", task.unique_key.clone()),
         ("LAST_ERROR", task.last_error.clone()),
         ("METADATA", metadata),
@@ -419,14 +440,15 @@ mod tests {
     fn a_handler_is_told_what_a_variable_can_hold() {
         let pairs = [("tenant", "a b"), ("user-id", "7"), ("odd", "a\0b")];
         let pairs = pairs.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let task = Task {
-            uuid: "u".into(),
+        let uuid = "0198c0de-0000-7000-8000-000000000000";
+        let task = corndogs_client::proto::Task {
+            uuid: uuid.into(),
             attempt: 3,
             metadata: pairs.into(),
-            ..Task::default()
+            ..Default::default()
         };
-        let told = task_env_vars(&task);
-        assert_eq!(told["CORNDOGS_TASK_UUID"], "u");
+        let told = task_env_vars(&task.try_into().unwrap());
+        assert_eq!(told["CORNDOGS_TASK_UUID"], uuid);
         assert_eq!(told["CORNDOGS_TASK_ATTEMPT"], "3");
         let metadata = r#"{"odd":"a\u0000b","tenant":"a b","user-id":"7"}"#;
         assert_eq!(told["CORNDOGS_TASK_METADATA"], metadata);

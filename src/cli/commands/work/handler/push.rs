@@ -1,24 +1,24 @@
 //! The handler of `corndogs work --post`.
 
-use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use corndogs_client::{Completion, Failure, Job, Outcome, Task};
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_control;
 use corndogs_console::notice::print_note;
 use corndogs_push::{Delivery, Endpoint, MAX_BODY_BYTES};
 use corndogs_server::api::convert::results::MAX_RESULT_BYTES;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::breaker::Breaker;
 use super::route::NextState;
-use super::{Handler, Interrupt, failure, log, overrun_message, release};
-use crate::cli::flags::task_ref::TaskRef;
+use super::{Handler, interrupted, log, overrun_message};
 use crate::clock;
-use crate::proto::v1alpha1::work_act::Act;
-use crate::proto::v1alpha1::{CompleteTaskRequest, FailTaskRequest, Task};
+use crate::proto::v1alpha1;
 
 const _: () = assert!(MAX_BODY_BYTES == MAX_RESULT_BYTES);
 
@@ -36,19 +36,21 @@ pub struct Push {
     pub(super) next_state: NextState,
     pub(super) dead_on: Vec<u16>,
     pub(super) pause_limits: Vec<String>,
-    pub(super) breaker: RefCell<Breaker>,
-    pub(super) is_reachable: Cell<bool>,
-    pub(super) next_throttle_log: Cell<Duration>,
+    pub(super) breaker: Mutex<Breaker>,
+    pub(super) is_reachable: AtomicBool,
+    pub(super) next_throttle_log: Mutex<Duration>,
 }
 
 impl Handler for Push {
-    async fn run(&self, task: &Task, interrupt: Interrupt) -> Result<Act, CommandError> {
+    async fn run(&self, job: &Job) -> Result<Outcome, CommandError> {
+        let task = job.task();
         self.next_state.check_task(task)?;
+        let posted = posted_fields(task);
         let delivery = tokio::select! {
-            delivery = self.endpoint.deliver(task) => delivery,
-            limit = interrupt => match limit {
-                Ok(limit) => Delivery::Failed { message: overrun_message(limit), status: None },
-                Err(_) => return Ok(Act::Release(release(task, true))),
+            delivery = self.endpoint.deliver(&posted) => delivery,
+            limit = interrupted(job) => match limit {
+                Some(limit) => Delivery::Failed { message: overrun_message(limit), status: None },
+                None => return Ok(Outcome::Release { has_begun: true }),
             },
         };
         self.update_health(task, &delivery);
@@ -58,7 +60,7 @@ impl Handler for Push {
     async fn maintain(&self) -> Infallible {
         let mut logged = Vec::new();
         loop {
-            if !self.is_reachable.get() {
+            if !self.is_reachable.load(Ordering::Relaxed) {
                 self.wait_until_reachable().await;
             }
             let invalid = self.endpoint.invalid_files();
@@ -73,53 +75,51 @@ impl Handler for Push {
         }
     }
 
-    fn capacity(&self) -> usize {
-        match self.is_reachable.get() {
-            true => self.breaker.borrow().capacity(clock::monotonic()),
+    fn capacity(&self) -> u32 {
+        match self.is_reachable.load(Ordering::Relaxed) {
+            true => self.breaker.lock().capacity(clock::monotonic()),
             false => 0,
         }
     }
 }
 
 impl Push {
-    fn outcome(&self, task: &Task, delivery: Delivery) -> Act {
+    fn outcome(&self, task: &Task, delivery: Delivery) -> Outcome {
         // The server's backoff grows only with failed attempts, so it would retry these tasks every second.
         let default_delay = MAX_UNTRIED_DELAY_S.min(1 << (task.attempt - 1).clamp(0, 16));
-        let untried = |message, retry_after: Option<i64>| FailTaskRequest {
-            retry_after: retry_after.unwrap_or(default_delay),
-            not_tried: true,
-            ..failure(task, message)
+        let untried = |message: String, retry_after: Option<i64>, limits: &[String]| {
+            let delay = Duration::from_secs(retry_after.unwrap_or(default_delay).unsigned_abs());
+            Outcome::Failed(
+                Failure::because(message)
+                    .not_tried()
+                    .pause_limits(limits, delay),
+            )
         };
         match delivery {
-            Delivery::Accepted(body) => self.next_state.success(task, completion(task, body)),
+            Delivery::Accepted(body) => self.next_state.success(task, completion(body)),
             Delivery::Throttled(message, retry_after)
             | Delivery::Unavailable(message, retry_after) => {
-                let now = clock::monotonic();
-                if now >= self.next_throttle_log.get() {
-                    self.next_throttle_log.set(now + THROTTLE_LOG_INTERVAL);
+                let (now, mut next_log) = (clock::monotonic(), self.next_throttle_log.lock());
+                if now >= *next_log {
+                    *next_log = now + THROTTLE_LOG_INTERVAL;
                     self.log(&format!(
                         "is throttling tasks, which will be retried: {message}"
                     ));
                 }
-                Act::Fail(FailTaskRequest {
-                    pause_limits: self.pause_limits.clone(),
-                    ..untried(message, retry_after)
-                })
+                untried(message, retry_after, &self.pause_limits)
             }
-            Delivery::Unreachable(message) => Act::Fail(untried(message, None)),
+            Delivery::Unreachable(message) => untried(message, None, &[]),
             Delivery::Failed { message, status } => {
                 log(task, &format!("attempt {} failed: {message}", task.attempt));
                 let is_dead = status.is_some_and(|status| self.dead_on.contains(&status));
-                Act::Fail(FailTaskRequest {
-                    retry_after: if is_dead { -1 } else { 0 },
-                    ..failure(task, message)
-                })
+                let failure = Failure::because(message);
+                Outcome::Failed(if is_dead { failure.dead() } else { failure })
             }
         }
     }
 
     fn update_health(&self, task: &Task, delivery: &Delivery) {
-        let mut breaker = self.breaker.borrow_mut();
+        let mut breaker = self.breaker.lock();
         let (was_open, now) = (breaker.is_open(), clock::monotonic());
         let blames_task = |code| PAYLOAD_ERRORS.contains(&code) || self.dead_on.contains(&code);
         match delivery {
@@ -127,7 +127,7 @@ impl Push {
             Delivery::Failed { status, .. } if status.is_some_and(blames_task) => {}
             Delivery::Failed { .. } => breaker.record_failure(task.failed_attempts > 0, now),
             Delivery::Unavailable(..) => breaker.record_failure(task.attempt > 1, now),
-            Delivery::Unreachable(_) => self.is_reachable.set(false),
+            Delivery::Unreachable(_) => self.is_reachable.store(false, Ordering::Relaxed),
             Delivery::Throttled(..) => {}
         }
         match (was_open, breaker.is_open()) {
@@ -155,7 +155,7 @@ impl Push {
         if !logged.is_empty() {
             self.log("is reachable again");
         }
-        self.is_reachable.set(true);
+        self.is_reachable.store(true, Ordering::Relaxed);
     }
 
     fn log(&self, text: &str) {
@@ -163,15 +163,25 @@ impl Push {
     }
 }
 
-fn completion(task: &Task, body: Option<Bytes>) -> CompleteTaskRequest {
-    CompleteTaskRequest {
-        result_missing: match body {
-            None if task.keep_result => {
-                format!("the response has more than {MAX_BODY_BYTES} bytes")
-            }
-            _ => String::new(),
-        },
-        result: body.filter(|_| task.keep_result),
-        ..TaskRef::from(task).into()
+/// The fields that a request carries.
+fn posted_fields(task: &Task) -> v1alpha1::Task {
+    v1alpha1::Task {
+        uuid: task.uuid.to_string(),
+        queue: task.queue.clone(),
+        attempt: task.attempt,
+        failed_attempts: task.failed_attempts,
+        max_attempts: task.max_attempts,
+        metadata: task.metadata.clone(),
+        run: task.run.clone(),
+        payload: task.payload.clone(),
+        ..Default::default()
+    }
+}
+
+fn completion(body: Option<Bytes>) -> Completion {
+    match body {
+        Some(body) => Completion::default().result(body),
+        None => Completion::default()
+            .result_missing(format!("the response has more than {MAX_BODY_BYTES} bytes")),
     }
 }

@@ -10,12 +10,15 @@ use std::io::{ErrorKind, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use corndogs_client::Uuid;
+use corndogs_server::api::convert::validate;
+use prost::Message;
 use serde_json::value::RawValue;
 
 use super::route::Route;
 use crate::cli::flags::json_input::from_json;
 use crate::clock;
-use crate::proto::v1alpha1::{FailTaskRequest, Task, UpdateTaskRequest};
+use crate::proto::v1alpha1::{FailTaskRequest, SubmitTaskRequest, UpdateTaskRequest};
 use crate::reload::{BYTE_ORDER_MARK, normalize_text};
 
 /// The environment variable that contains the report file's path.
@@ -51,8 +54,8 @@ impl ReportDir {
     }
 
     /// The report file for a task's attempt.
-    pub fn file_for(&self, task: &Task) -> ReportFile {
-        let name = format!("{}-{}", task.uuid, task.attempt);
+    pub fn file_for(&self, uuid: Uuid, attempt: i64) -> ReportFile {
+        let name = format!("{uuid}-{attempt}");
         ReportFile(self.0.as_ref().map(|directory| directory.join(name)))
     }
 }
@@ -145,13 +148,19 @@ fn parse_route(fields: &Fields) -> Result<Route, String> {
         route.next_state = Some(state.map_err(|_| "next_state: must be a string")?);
     }
     if let Some(task) = fields.get("next_task") {
-        route.next_task = Some(from_json(task.get()).map_err(|why| format!("next_task: {why}"))?);
+        route.next_task = Some(parse_task(task).map_err(|why| format!("next_task: {why}"))?);
     }
     if PAYLOAD_FIELDS.iter().any(|name| fields.contains_key(*name)) {
         let update: UpdateTaskRequest = from_json(&select(fields, &PAYLOAD_FIELDS))?;
         route.payload = Some(update.payload);
     }
     Ok(route)
+}
+
+/// The client has its own copy of the protocol's messages, which can't be read from JSON.
+fn parse_task(json: &RawValue) -> Result<corndogs_client::proto::SubmitTaskRequest, String> {
+    let task: SubmitTaskRequest = from_json(json.get())?;
+    Message::decode(task.encode_to_vec().as_slice()).map_err(|error| error.to_string())
 }
 
 fn parse_details(fields: &Fields) -> Result<FailTaskRequest, String> {
@@ -166,7 +175,10 @@ fn parse_details(fields: &Fields) -> Result<FailTaskRequest, String> {
         true => Err(
             "pause_limits requires retry_after, which sets the duration of the pause".to_owned(),
         ),
-        false => Ok(report),
+        false => match validate::retry_after("retry_after", report.retry_after) {
+            Ok(()) => Ok(report),
+            Err(invalid) => Err(invalid.to_string()),
+        },
     }
 }
 
@@ -179,7 +191,7 @@ mod tests {
 
     fn read(bytes: impl AsRef<[u8]>, is_stage: bool) -> Report {
         let reports = ReportDir::new();
-        let file = reports.file_for(&Task::default());
+        let file = reports.file_for(Uuid::nil(), 1);
         fs::write(file.path(), bytes).unwrap();
         file.read(is_stage)
     }
@@ -216,6 +228,7 @@ mod tests {
             (r#"{"uuid": "u"}"#, "unknown field \"uuid\""),
             (r#"{"used": {"tokens": "many"}}"#, "used.tokens: must be"),
             (r#"{"retry_after": "soon"}"#, "soon"),
+            (r#"{"retry_after": -2}"#, "retry_after"),
             (r#"{"pause_limits": ["openai"]}"#, "requires retry_after"),
         ] {
             let refused = parse_report(text).unwrap_err();
@@ -226,12 +239,7 @@ mod tests {
     #[test]
     fn reports_are_private_and_go_with_their_worker() {
         let reports = ReportDir::new();
-        let task = Task {
-            uuid: "u".into(),
-            attempt: 2,
-            ..Task::default()
-        };
-        let file = reports.file_for(&task);
+        let file = reports.file_for(Uuid::nil(), 2);
         assert_eq!(file.read(false).details, Ok(FailTaskRequest::default()));
         fs::write(file.path(), r#"{"not_tried": true}"#).unwrap();
         assert!(file.read(false).details.unwrap().not_tried);

@@ -1,14 +1,12 @@
 //! Where a task goes after a successful attempt: to the archive, with or without a next task, or to its next state.
 
 use bytes::Bytes;
+use corndogs_client::proto::SubmitTaskRequest;
+use corndogs_client::{Completion, Outcome, Task, Update};
 use corndogs_console::CommandError;
-use corndogs_engine::traces::context::{TRACEPARENT, TRACESTATE};
 use corndogs_server::api::convert::validate;
 
 use crate::cli::flags::filter::DEAD;
-use crate::cli::flags::task_ref::TaskRef;
-use crate::proto::v1alpha1::work_act::Act;
-use crate::proto::v1alpha1::{CompleteTaskRequest, SubmitTaskRequest, Task, UpdateTaskRequest};
 
 /// As a next state, it completes the task.
 const COMPLETED: &str = "completed";
@@ -44,7 +42,7 @@ impl NextState {
     /// Repeats the check before an attempt, because only a claim reveals a custom working state or default state.
     pub fn check_task(&self, task: &Task) -> Result<(), CommandError> {
         // A claim has swapped the two states.
-        self.check(&task.auto_target_state, &task.current_state)
+        self.check(&task.auto_target_state, &task.state)
             .map_err(|why| CommandError::Failed(format!("task {}: --next-state: {why}", task.uuid)))
     }
 
@@ -58,15 +56,15 @@ impl NextState {
         }
     }
 
-    /// The operation that ends a successful attempt without a route of its own.
-    pub fn success(&self, task: &Task, completion: CompleteTaskRequest) -> Act {
+    /// The outcome of a successful attempt without a route of its own.
+    pub fn success(&self, task: &Task, completion: Completion) -> Outcome {
         match &self.0 {
-            Some(state) => Act::Update(move_request(task, state, completion)),
-            None => Act::Complete(completion),
+            Some(state) => Outcome::Move(move_to(task, state)),
+            None => Outcome::Complete(completion),
         }
     }
 
-    /// The operation that ends a successful attempt whose report has a route.
+    /// The outcome of a successful attempt whose report has a route.
     ///
     /// # Errors
     /// If the route is contradictory, or would not move the task.
@@ -74,8 +72,8 @@ impl NextState {
         &self,
         task: &Task,
         route: Route,
-        mut completion: CompleteTaskRequest,
-    ) -> Result<Act, String> {
+        completion: Completion,
+    ) -> Result<Outcome, String> {
         let state = route.next_state.as_ref().or(self.0.as_ref());
         match state.filter(|state| *state != COMPLETED) {
             Some(state) if route.next_task.is_some() => Err(format!(
@@ -83,20 +81,17 @@ impl NextState {
                  {COMPLETED:?}"
             )),
             Some(state) => {
-                check_target(state, &task.current_state)
+                check_target(state, &task.state)
                     .map_err(|why| format!("next_state: {why}"))?;
-                Ok(Act::Update(UpdateTaskRequest {
-                    payload: route.payload.unwrap_or_default(),
-                    ..move_request(task, state, completion)
-                }))
+                Ok(Outcome::Move(move_to(task, state).bytes(route.payload.unwrap_or_default())))
             }
             None if route.payload.is_some() => Err(
                 "a new payload requires a move to a next_state; a next task's payload belongs inside next_task".into(),
             ),
-            None => {
-                completion.next_task = route.next_task.map(|next| inherit_trace(task, next));
-                Ok(Act::Complete(completion))
-            }
+            None => Ok(Outcome::Complete(match route.next_task {
+                Some(next) => completion.next(next.into()).dead_if_rejected(),
+                None => completion,
+            })),
         }
     }
 }
@@ -117,27 +112,11 @@ fn check_target(state: &str, working_state: &str) -> Result<(), String> {
     }
 }
 
-/// A move has no result, so only the usage of the completion remains.
-fn move_request(task: &Task, state: &str, completion: CompleteTaskRequest) -> UpdateTaskRequest {
-    UpdateTaskRequest {
-        new_state: state.to_owned(),
-        // A task that returns to its own stage keeps a custom working state.
-        auto_target_state: match state == task.auto_target_state {
-            true => task.current_state.clone(),
-            false => String::new(),
-        },
-        used: completion.used,
-        clear_steps: true,
-        ..TaskRef::from(task).into()
+fn move_to(task: &Task, state: &str) -> Update {
+    let update = Update::to(state).clear_steps();
+    // A task that returns to its own stage keeps a custom working state.
+    match state == task.auto_target_state {
+        true => update.auto_target_state(&task.state),
+        false => update,
     }
-}
-
-/// The server passes on the run, but not the trace.
-fn inherit_trace(task: &Task, mut next: SubmitTaskRequest) -> SubmitTaskRequest {
-    if !next.metadata.contains_key(TRACEPARENT) {
-        let trace = [TRACEPARENT, TRACESTATE].into_iter();
-        let trace = trace.filter_map(|key| Some((key.to_owned(), task.metadata.get(key)?.clone())));
-        next.metadata.extend(trace);
-    }
-    next
 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use corndogs_client::TaskLogWriter;
 use parking_lot::Mutex;
 use tokio::process::ChildStderr;
 
 use super::streams::{Order, forward};
-use crate::cli::commands::work::logs::SharedLog;
 use crate::output::STDERR;
 
 /// The longest failure message that the server accepts.
@@ -22,7 +22,7 @@ const KEPT_FRAMES: usize = 3;
 pub async fn forward_and_capture(
     stderr: Option<ChildStderr>,
     said: Arc<Mutex<Vec<u8>>>,
-    log: Option<SharedLog>,
+    log: Option<TaskLogWriter>,
     order: Order,
 ) {
     let keep_tail = |piece: &[u8]| {

@@ -3,6 +3,7 @@
 use std::os::fd::AsFd;
 use std::time::Duration;
 
+use corndogs_client::TaskLogWriter;
 use futures::future::OptionFuture;
 use rustix::io::ioctl_fionread;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -10,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
-use crate::cli::commands::work::logs::{Lines, SharedLog};
+use super::lines::Lines;
 use crate::clock;
 use crate::output::Output;
 
@@ -70,22 +71,21 @@ async fn wait_for_reader(output: &Output, piece: &[u8]) {
 pub async fn forward(
     mut stream: impl AsyncRead + AsFd + Unpin,
     output: &Output,
-    log: Option<SharedLog>,
+    log: Option<TaskLogWriter>,
     mut order: Order,
     mut inspect: impl FnMut(&[u8]),
 ) {
-    let (mut piece, mut lines) = (Vec::with_capacity(READ_BYTES), Lines::default());
+    let mut piece = Vec::with_capacity(READ_BYTES);
+    let mut lines = log.map(|log| Lines::new(move |text: &str| log.append(text)));
     let (mut request, mut unread) = (None::<DrainRequest>, 0);
     loop {
         if let Some(request) = request.take_if(|_| unread == 0)
             && request.is_last
         {
-            log.iter()
-                .for_each(|log| lines.flush(&mut log.lock().pages));
+            lines.iter_mut().for_each(Lines::flush);
         }
-        let delay = lines
-            .flush_at
-            .map(|at| at.saturating_sub(clock::monotonic()));
+        let flush_at = lines.as_ref().and_then(|lines| lines.flush_at);
+        let delay = flush_at.map(|at| at.saturating_sub(clock::monotonic()));
         tokio::select! {
             biased;
             Some(next) = order.next_request(), if request.is_none() => {
@@ -96,7 +96,7 @@ pub async fn forward(
                 break;
             },
             Some(()) = OptionFuture::from(delay.map(sleep)) => {
-                log.iter().for_each(|log| lines.flush(&mut log.lock().pages));
+                lines.iter_mut().for_each(Lines::flush);
                 continue;
             }
         }
@@ -106,19 +106,19 @@ pub async fn forward(
         // A write error is harmless: a closed stream has no reader.
         _ = output.write(&piece);
         inspect(&piece);
-        if let Some(log) = &log {
+        if let Some(lines) = &mut lines {
             order.wait_for_stdout(false).await;
             let now = (clock::wall_ns(), clock::monotonic());
-            lines.push(&piece, now, &mut log.lock().pages);
+            lines.push(&piece, now);
         }
         unread = unread.saturating_sub(piece.len() as u64);
         piece.clear();
         // A flood must not delay heartbeats.
         yield_now().await;
     }
-    if let Some(log) = log {
+    if let Some(mut lines) = lines {
         // The worker's note about a failure follows the end of stderr.
         order.wait_for_stdout(true).await;
-        lines.finish(&mut log.lock().pages);
+        lines.finish();
     }
 }

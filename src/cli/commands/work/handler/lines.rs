@@ -3,11 +3,10 @@
 use std::mem::{replace, take};
 use std::time::Duration;
 
-use super::pages::{PAGE_BYTES, Pages};
 use crate::cli::output::time_format::rfc3339;
 
-/// The start of a long line that is kept. It leaves space on the page for the timestamp and the truncation mark.
-const HEAD_BYTES: usize = PAGE_BYTES - 96;
+/// The start of a long line that is kept. It fits on a page of the log with the timestamp and the truncation mark.
+const HEAD_BYTES: usize = 4000;
 /// The end of a long line that is kept, which often names the final error.
 const TAIL_BYTES: usize = 1000;
 /// Buffered beyond each of the two, so that no character is cut in either.
@@ -19,8 +18,9 @@ const FREQUENT_SAMPLES: i32 = 10;
 const SAMPLE_GROWTH: f64 = 1.15;
 
 /// The unterminated line of one stream.
-#[derive(Default)]
-pub struct Lines {
+pub struct Lines<L> {
+    /// Receives each line, or each of the two parts of a long one.
+    log: L,
     stamp: String,
     text: Vec<u8>,
     /// After a carriage return, further text replaces the line, as on a terminal.
@@ -39,19 +39,32 @@ pub fn timestamp(at_ns: i64) -> String {
     format!("{}.{milliseconds:03}Z ", seconds.trim_end_matches('Z'))
 }
 
-impl Lines {
-    pub fn push(&mut self, mut piece: &[u8], (wall_ns, now): (i64, Duration), pages: &mut Pages) {
+impl<L: FnMut(&str)> Lines<L> {
+    pub fn new(log: L) -> Self {
+        Self {
+            log,
+            stamp: String::new(),
+            text: Vec::new(),
+            has_returned: false,
+            is_bar: false,
+            is_flushed: false,
+            bar_samples: 0,
+            flush_at: None,
+        }
+    }
+
+    pub fn push(&mut self, mut piece: &[u8], (wall_ns, now): (i64, Duration)) {
         self.stamp = timestamp(wall_ns);
         while let Some(at) = memchr::memchr2(b'\n', b'\r', piece) {
             self.extend(&piece[..at]);
             self.has_returned = true;
             if piece[at] == b'\n' {
                 if !(self.is_flushed && self.text.is_empty()) {
-                    self.emit(pages);
+                    self.emit();
                 }
                 (self.is_flushed, self.is_bar) = (false, false);
             } else if !replace(&mut self.is_bar, true) && self.has_letters() {
-                self.emit(pages);
+                self.emit();
                 self.is_flushed = true;
             }
             piece = &piece[at + 1..];
@@ -59,7 +72,7 @@ impl Lines {
         self.extend(piece);
         let delay = self.flush_delay();
         if !self.text.is_empty() && *self.flush_at.get_or_insert(now + delay) <= now {
-            self.flush(pages);
+            self.flush();
         }
     }
 
@@ -86,22 +99,22 @@ impl Lines {
     }
 
     /// Logs the unterminated line, except for a character whose remaining bytes may follow.
-    pub fn flush(&mut self, pages: &mut Pages) {
+    pub fn flush(&mut self) {
         self.bar_samples += i32::from(self.is_bar);
         let last = self.text.utf8_chunks().last();
         let incomplete = last.map_or(0, |chunk| chunk.invalid().len());
         let rest = self.text.split_off(self.text.len() - incomplete);
-        self.finish(pages);
+        self.finish();
         (self.text, self.is_flushed, self.flush_at) = (rest, true, None);
     }
 
-    pub fn finish(&mut self, pages: &mut Pages) {
+    pub fn finish(&mut self) {
         if !self.text.is_empty() {
-            self.emit(pages);
+            self.emit();
         }
     }
 
-    fn emit(&mut self, pages: &mut Pages) {
+    fn emit(&mut self) {
         let text = String::from_utf8_lossy(&self.text);
         let (head, rest) = text.split_at(text.floor_char_boundary(HEAD_BYTES));
         let tail = &rest[rest.ceil_char_boundary(rest.len().saturating_sub(TAIL_BYTES))..];
@@ -110,9 +123,9 @@ impl Lines {
             1..=TAIL_BYTES => "",
             _ => " [truncated] ",
         };
-        pages.push(&[self.stamp.as_str(), head, ending].concat());
+        (self.log)(&[self.stamp.as_str(), head, ending].concat());
         if !tail.is_empty() {
-            pages.push(&[tail, "\n"].concat());
+            (self.log)(&[tail, "\n"].concat());
         }
         self.text.clear();
         self.flush_at = None;
@@ -122,18 +135,18 @@ impl Lines {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::v1alpha1::TaskLogWrite;
 
     /// The lines of a stream whose pieces arrive at these seconds.
     fn logged(pieces: &[(u64, &[u8])]) -> Vec<String> {
-        let (mut lines, mut pages) = (Lines::default(), Pages::default());
+        let mut whole = String::new();
+        let mut lines = Lines::new(|text: &str| {
+            assert!(text.len() <= 4096);
+            whole.push_str(text);
+        });
         for (second, piece) in pieces {
-            lines.push(piece, (0, Duration::from_secs(*second)), &mut pages);
+            lines.push(piece, (0, Duration::from_secs(*second)));
         }
-        lines.finish(&mut pages);
-        let writes = pages.writes(&TaskLogWrite::default());
-        assert!(writes.iter().all(|write| write.text.len() <= PAGE_BYTES));
-        let whole: String = writes.into_iter().map(|write| write.text).collect();
+        lines.finish();
         let text = |line: &str| line.replace("1970-01-01T00:00:00.000Z ", "");
         whole.lines().map(text).collect()
     }
