@@ -19,7 +19,7 @@ import scenario  # noqa: E402
 import situations  # noqa: E402
 from application import Application  # noqa: E402
 from checker import Checker  # noqa: E402
-from harness import ADAPTERS, until  # noqa: E402
+from harness import ADAPTERS  # noqa: E402
 from plan import RUNTIMES, make_plan, server_fault  # noqa: E402
 from seeds import SEED  # noqa: E402
 from servers import Cluster  # noqa: E402
@@ -123,7 +123,6 @@ def main() -> None:
 
     cluster, end, failures = Cluster(home), time.monotonic() + options.time, 0
     try:
-        until(lambda: any("raising the cluster version" in cluster.stderr(node) for node in range(3)), "the upgrade")
         for seed in itertools.count(options.seed):
             if options.situations is None:
                 failures += not run_seed(seed, options.runtimes, cluster, home)

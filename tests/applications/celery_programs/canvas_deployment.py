@@ -89,7 +89,6 @@ class Deployment(ExitStack):
         if self.on_corndogs:
             self.cluster = Cluster(self.home)
             self.callback(self.cluster.stop)
-            until(lambda: "raising the cluster version" in "".join(map(self.cluster.stderr, range(3))), "the upgrade")
         ports = self.cluster.ports if self.on_corndogs else [self.redis.port]
         self.addresses = [f"127.0.0.1:{port}" for port in ports]
         self.proxies = [[self.enter_context(Proxy(port)) for port in ports] for _ in self.clients]

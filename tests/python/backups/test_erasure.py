@@ -171,7 +171,6 @@ def plant_and_delete(cluster: Cluster) -> None:
 def test_rolling_replacement_erases_deleted_tasks_from_all_files(tmp_path: Path, has_whole_log: bool) -> None:
     cluster = Cluster(tmp_path, *SHORT_RETENTIONS, *([] if has_whole_log else ["--snapshot-every", str(SNAPSHOT_EVERY)]))
     try:
-        until(lambda: any("raising the cluster version" in cluster.stderr(node) for node in NODES), "the cluster version")
         if not has_whole_log:
             for _ in range(SNAPSHOT_EVERY):
                 call(cluster.addresses[0], "SubmitTask", queue="earlier")

@@ -115,7 +115,6 @@ class MailBacklog(Scenario):
         self.statement = ""
 
     def pass_by(self, cluster: Cluster, home: Path) -> None:
-        self.wait_for_version(cluster)
         self.prepare()
         works = [functools.partial(self.work, queue, worker) for queue in QUEUES for worker in queue.workers.split()]
         self.begin([self.submit, *works])

@@ -14,7 +14,6 @@ class HealthyQueue(Scenario):
     minutes = 16
 
     def pass_by(self, cluster: Cluster, home: Path) -> None:
-        self.wait_for_version(cluster)
         workers = [functools.partial(self.work, f"mail-{number}") for number in (1, 2, 3)]
         self.begin([functools.partial(self.submit, time.monotonic()), *workers])
         self.wait(60 * self.minutes)

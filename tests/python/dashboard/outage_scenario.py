@@ -67,7 +67,6 @@ class Outage(Scenario):
         self.dead: dict[str, str] = {}
 
     def pass_by(self, cluster: Cluster, home: Path) -> None:
-        self.wait_for_version(cluster)
         # A short outage must fit into one minute: a few failures in another one would be the new queue's baseline.
         if not self.minutes:
             skip = self.clock.advance if self.clock else time.sleep

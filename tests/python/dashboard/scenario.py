@@ -109,9 +109,3 @@ class Scenario:
         end = self.now() + seconds
         while not self.is_over and (left := end - self.now()) > 0:
             time.sleep(min(left, 0.1))
-
-    def wait_for_version(self, cluster: Cluster) -> None:
-        """Limits need nodes that have agreed on the newest version."""
-        while not any("raising the cluster version" in cluster.stderr(node) for node in range(3)):
-            self.wait(0.1)
-        self.wait(1)

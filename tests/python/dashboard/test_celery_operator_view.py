@@ -12,7 +12,6 @@ from dashboard_support import call, encode
 from playwright.sync_api import expect
 from servers import BINARY, environment
 from test_dashboard_daily_use import claim, confirm
-from test_dashboard_limits import set_limit
 
 QUEUE = "shop.mail.urgent"
 EMBED = {"chain": [{"task": "successor", "kwargs": {"token": "s3cr3t"}}]}
@@ -21,10 +20,7 @@ PICKLE = {"content-type": "application/x-python-serialize"}
 
 @pytest.fixture
 def shop(start):
-    server = start("--mask-fields", "token", "--payload-retention", "1d")
-    # This waits for the newest cluster version.
-    set_limit(server, name="any", queues=["else"])
-    return server
+    return start("--mask-fields", "token", "--payload-retention", "1d")
 
 
 def envelope(args=(4711,), is_compressed=False, **fields) -> str:
@@ -160,7 +156,6 @@ def test_cancellation_by_filter_leaves_notices_in_several_steps(shop):
 
 def test_cancellation_reports_the_notices_that_do_not_fit(start):
     server = start("--max-results", "2MiB")
-    set_limit(server, name="any", queues=["else"])
     uuids = submit_mixed(server, 300)
     output = run(server, "queue", "purge", QUEUE, "--yes")
     written = len(notices(server))
@@ -171,7 +166,6 @@ def test_cancellation_reports_the_notices_that_do_not_fit(start):
 @pytest.mark.parametrize(("has_entries", "reason"), [(True, "entries_full"), (False, "records_full")])
 def test_rejection_shows_whether_eviction_can_make_space(start, has_entries, reason):
     server = start("--max-results", "1MiB")
-    set_limit(server, name="any", queues=["else"])
 
     def write(key, entry):
         writes = [{"key": key, "entry": entry, "value": encode("x" * 100_000), "ttl": 600}]

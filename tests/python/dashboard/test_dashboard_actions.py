@@ -7,16 +7,12 @@ import pytest
 from dashboard_support import call, encode, open_tab
 from playwright.sync_api import expect
 from test_dashboard_daily_use import MARKUP, claim, confirm, search, submit
-from test_dashboard_limits import set_limit
 from test_dashboard_phone import PHONE, assert_fits_a_phone
 
 
 @pytest.fixture
 def shop(start):
-    server = start("--mask-fields", "token")
-    # This waits for the newest cluster version.
-    set_limit(server, name="any", queues=["else"])
-    return server
+    return start("--mask-fields", "token")
 
 
 def test_tasks_found_by_argument_are_moved_and_rescheduled(shop, open_page):

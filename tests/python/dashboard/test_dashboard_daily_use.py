@@ -9,7 +9,6 @@ from dashboard_support import call, encode, open_settings, open_tab
 from playwright.sync_api import expect
 from servers import ServerClock
 from test_dashboard_incidents import ago, die
-from test_dashboard_limits import set_limit
 from test_dashboard_phone import PHONE, assert_fits_a_phone
 
 MARKUP = '"></textarea><i>a/b#33?c=%41&d+e</i>'
@@ -24,8 +23,6 @@ def clock(tmp_path):
 def shop(start, clock):
     """A server that keeps the payloads of the queue `mail`."""
     server = start("--mask-fields", "password, CARD", clock=clock)
-    # This waits for the newest cluster version.
-    set_limit(server, name="any", queues=["else"])
     call(server, "SetQueue", {"queue": "mail", "payloadRetention": "86400"})
     return server
 

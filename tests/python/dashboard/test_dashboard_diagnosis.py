@@ -6,14 +6,11 @@ from dashboard_support import call, encode
 from playwright.sync_api import expect
 from servers import ServerClock
 from test_dashboard_incidents import die
-from test_dashboard_limits import set_limit
 
 
 def test_idle_and_hung_workers_are_listed(start, open_page, tmp_path):
     clock = ServerClock(tmp_path)
     server = start(clock=clock)
-    # This waits for the newest cluster version, which measures functions.
-    set_limit(server, name="any", queues=["else"])
     page = open_page(server, "cluster")
 
     def claim(queue: str, worker: str) -> dict:
@@ -39,8 +36,6 @@ def test_idle_and_hung_workers_are_listed(start, open_page, tmp_path):
 
 
 def test_cause_keeps_its_queue_and_shows_the_stack_trace(server, open_page):
-    # This waits for the newest cluster version.
-    set_limit(server, name="any", queues=["else"])
     details = {"errorType": "KeyError", "location": "shop.py in render", "stackTrace": "line 7, in <module>"}
     for queue in ["pay", "mail"]:
         call(server, "SubmitTask", {"queue": queue, "maxAttempts": 1})

@@ -2,8 +2,6 @@
 
 import hashlib
 import re
-import time
-import urllib.error
 
 from accessibility import violations
 from dashboard_support import call, open_settings, open_tab
@@ -23,15 +21,7 @@ BAD_KEY = "<b>bad<%2Fb>%2F%25"
 
 
 def set_limit(server, token="", **limit):
-    """Adds a limit, retrying until the node has activated the newest cluster version."""
-    patience = time.monotonic() + 30
-    while True:
-        try:
-            return call(server, "SetLimit", {"limit": limit}, token=token)
-        except urllib.error.HTTPError as error:
-            if b"failed_precondition" not in error.read() or time.monotonic() > patience:
-                raise
-            time.sleep(0.1)
+    return call(server, "SetLimit", {"limit": limit}, token=token)
 
 
 def submit(server, queue, org, **task):
@@ -220,7 +210,6 @@ def test_a_task_says_which_limit_it_waits_for(start, open_page):
 
 def test_fair_scheduling_and_ordering_are_configurable(start, open_page):
     server = start()
-    set_limit(server, name="any", queues=["else"])
     for _ in range(2):
         uuid = submit(server, "mail", "acme")
     page = open_page(server, "queue/mail")
@@ -262,7 +251,6 @@ def test_fair_scheduling_and_ordering_are_configurable(start, open_page):
 
 def test_a_queue_is_paused_for_a_while_and_says_why(start, open_page):
     server = start()
-    set_limit(server, name="any", queues=["else"])
     submit(server, "otp", "acme")
     page = open_page(server, "queue/otp")
     page.get_by_label("Pause duration").select_option("10 minutes")

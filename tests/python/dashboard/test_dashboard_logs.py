@@ -11,7 +11,6 @@ from dashboard_support import call
 from playwright.sync_api import Locator, Page, expect
 from polling import until
 from servers import Server
-from test_dashboard_limits import set_limit
 from test_dashboard_phone import PHONE, assert_fits_a_phone
 
 OpenPage = Callable[..., Page]
@@ -26,8 +25,6 @@ def claim(server: Server, token: str = "") -> Lease:
 
 
 def start_task(server: Server, token: str = "") -> Lease:
-    # This waits for the newest cluster version.
-    set_limit(server, token, name="any", queues=["else"])
     call(server, "SubmitTask", {"queue": "mail", "maxAttempts": 5}, token=token)
     return claim(server, token)
 

@@ -6,7 +6,6 @@ from accessibility import violations
 from dashboard_support import call, open_settings
 from playwright.sync_api import expect
 from polling import until
-from test_dashboard_limits import set_limit
 from test_dashboard_phone import PHONE, assert_fits_a_phone
 
 
@@ -83,7 +82,6 @@ def test_retention_requires_a_unit_and_a_deletion_requires_confirmation(start, o
 
 def test_save_has_no_silent_effect_on_other_settings(start, open_page):
     server = start()
-    set_limit(server, name="any", queues=["else"])
     call(server, "SetQueue", {"queue": "mail", "maxClaimsPerS": 5, "groupBy": "org", "fair": True})
     form = open_settings(open_page(server, "queue/mail"))
     for amount in ["10", "5", ""]:
@@ -99,7 +97,6 @@ def test_save_has_no_silent_effect_on_other_settings(start, open_page):
 
 def test_rate_limit_and_retry_backoff_are_configurable(start, open_page):
     server = start()
-    set_limit(server, name="any", queues=["else"])
     page = open_page(server, "queue/mail", **PHONE)
     form = open_settings(page)
     save(form, {"Rate limit (tasks per period)": "70", "Rate limit period": "90"})

@@ -15,9 +15,7 @@ PAID = "<i>paid</i> &a=#1"
 
 @pytest.fixture
 def shop(start, clock):
-    server = start(clock=clock)
-    until(lambda: "stages" in call(server, "ListTasks").get("capabilities", []))
-    return server
+    return start(clock=clock)
 
 
 def submit(server, state):

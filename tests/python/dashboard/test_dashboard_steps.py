@@ -5,15 +5,12 @@ import base64
 import pytest
 from dashboard_support import call, encode, open_tab
 from playwright.sync_api import expect
-from test_dashboard_limits import set_limit
 from test_dashboard_phone import PHONE, assert_fits_a_phone
 
 
 @pytest.fixture
 def suspended(server) -> str:
     """The uuid of a task with two saved steps that waits for a signal, a sleep and a child."""
-    # This waits for the newest cluster version.
-    set_limit(server, name="any", queues=["else"])
     uuid = call(server, "SubmitTask", {"queue": "refunds"})["task"]["uuid"]
     lease = {"uuid": uuid, "attempt": call(server, "GetNextTask", {"queue": "refunds"})["task"]["attempt"]}
     for name, value in [("assess", '"<b>risky</b>"'), ("notify", f'["{"x" * 200}", "last"]')]:
@@ -82,7 +79,6 @@ def test_retry_from_a_step_keeps_earlier_steps(server, suspended, open_page):
 
 
 def test_failures_messages_and_cancellation_are_shown_and_operated(server, open_page):
-    set_limit(server, name="any", queues=["else"])
     uuid = call(server, "SubmitTask", {"queue": "orders"})["task"]["uuid"]
     lease = {"uuid": uuid, "attempt": call(server, "GetNextTask", {"queue": "orders"})["task"]["attempt"]}
     failure = {"errorType": "Timeout", "message": "no response", "count": 1}

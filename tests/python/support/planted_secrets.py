@@ -80,9 +80,6 @@ class PlantedServer:
         self._queue = ""
 
     def plant(self) -> None:
-        probe = {"queue": "mail", "pauseState": {"state": "unused"}}
-        path = "/corndogs.v1alpha1.CorndogsService/SetQueue"
-        until(lambda: post(self.server, path, probe, "root")[0] == 200, "the newest cluster version")
         # After a day, dead tasks have an incident of their own, and a silent worker is missing.
         self._mail("old")
         self._use_queue("abandoned")

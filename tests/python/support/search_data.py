@@ -4,7 +4,6 @@ import sys
 
 import grpc
 from google.protobuf.message_factory import GetMessageClass
-from relays import until
 from servers import PATIENCE, ROOT
 
 sys.path.append(str(ROOT / "clients" / "python"))
@@ -26,7 +25,6 @@ class Shop:
 
     def __init__(self, server):
         self.server = server
-        until(lambda: "task_statuses" in self.call("ListTasks").capabilities)
         self.call("SetQueue", queue="orders", payload_retention=86400)
 
     def call(self, name, **fields):

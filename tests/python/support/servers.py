@@ -263,10 +263,6 @@ def server(start):
 def cluster(tmp_path_factory):
     """Three nodes with default options, which must exit with code 0 after the test."""
     nodes = Cluster(tmp_path_factory.mktemp("cluster"))
-    # A session that begins by the rules of an earlier version may lose what it was just given, if its node dies then.
-    patience = time.monotonic() + PATIENCE
-    while not any("raising the cluster version" in nodes.stderr(node) for node in range(3)) and time.monotonic() < patience:
-        time.sleep(0.05)
     yield nodes
     running = len(nodes.processes)
     assert nodes.stop() == [0] * running
