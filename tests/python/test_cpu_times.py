@@ -1,4 +1,4 @@
-"""The plugin that reports CPU time by test file."""
+"""The plugin that reports where the time went."""
 
 import re
 import subprocess
@@ -21,8 +21,10 @@ def test_nothing(child, number): ...
 
 
 def test_a_fixtures_child_process_counts_under_xdist(tmp_path):
-    (tmp_path / "test_busy.py").write_text(TESTS)
+    (tmp_path / "suite").mkdir()
+    (tmp_path / "suite/test_busy.py").write_text(TESTS)
     variables = environment(PYTHONPATH=str(ROOT / "tests/python/support"), PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
     command = [sys.executable, "-m", "pytest", "-q", "--color=no", "-p", "cpu_times", "-p", "xdist", "-n1"]
     output = subprocess.check_output(command, cwd=tmp_path, env=variables, text=True, timeout=PATIENCE)
-    assert re.search(rf" [1-9]\d*\.\d s +{LARGE_RUN} tests  test_busy.py", output), output
+    for name in ("all", "suite", "suite/test_busy.py"):
+        assert re.search(rf"^( +[1-9]\d*\.\d){{3}} +{LARGE_RUN}  {name}$", output, re.MULTILINE), output
