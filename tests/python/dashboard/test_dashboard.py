@@ -19,12 +19,13 @@ def test_every_page_is_accessible(start, open_page):
     server = start()
     dead = fill(server)
     call(server, "SubmitTask", {"queue": "mail", "run": "weekly"})
-    for scheme, width in [("light", 1300), ("dark", 1300), ("light", 390)]:
-        page = open_page(server, color_scheme=scheme, viewport={"width": width, "height": 800})
+    # test_dashboard_phone.py checks the narrow layout.
+    for scheme in ["light", "dark"]:
+        page = open_page(server, color_scheme=scheme, viewport={"width": 1300, "height": 800})
         for path in [*PAGES, f"task/{dead}"]:
             page.goto(f"http://127.0.0.1:{server.http_port}/#/{path}")
             expect(page.locator("main table tbody tr").first).to_be_visible()
-            assert violations(page) == [], (path, scheme, width)
+            assert violations(page) == [], (path, scheme)
 
 
 def test_page_weight_is_within_budget(start, open_page):
@@ -259,35 +260,6 @@ def test_lost_quorum_is_reported(cluster, open_page):
     page.get_by_role("link", name="Overview").click()
     expect(page.get_by_text("Queues and incidents are unavailable until a majority")).to_be_visible()
     assert page.get_by_text("Loading…").count() == 0
-
-
-def test_dead_tasks_are_grouped_by_cause(start, open_page):
-    server = start()
-    for second in range(3):
-        call(server, "SubmitTask", {"queue": "mail", "maxAttempts": "1"})
-        task = call(server, "GetNextTask", {"queue": "mail"})["task"]
-        call(server, "FailTask", {"uuid": task["uuid"], "attempt": task["attempt"], "message": f"no answer after {second} s"})
-    page = open_page(server, "dead")
-    row = page.locator("tbody tr")
-    expect(row).to_have_count(1)
-    expect(row).to_contain_text("no answer")
-    row.get_by_role("button", name="Requeue").click()
-    dialog = page.get_by_role("dialog")
-    expect(dialog).to_contain_text("Requeue 3 tasks (dead in mail, error no answer")
-    dialog.get_by_role("button", name="Requeue 3 tasks").click()
-    expect(page.get_by_text("No dead tasks.")).to_be_visible()
-    assert call(server, "GetOverview")["waiting"] == "3"
-
-
-def test_the_largest_cause_comes_first(start, open_page):
-    server = start()
-    for message in ["no route to 10.0.0.1", "no route to 10.0.0.2", "disk full"]:
-        call(server, "SubmitTask", {"queue": "mail", "maxAttempts": "1"})
-        task = call(server, "GetNextTask", {"queue": "mail"})["task"]
-        call(server, "FailTask", {"uuid": task["uuid"], "attempt": task["attempt"], "message": message})
-    rows = open_page(server, "dead").locator("tbody tr")
-    expect(rows.first).to_contain_text("no route to")
-    expect(rows.last).to_contain_text("disk full")
 
 
 def test_a_task_is_found_by_its_beginning_and_by_its_metadata(start, open_page):

@@ -151,8 +151,10 @@ def test_failure_rate_is_current(start, open_page):
 
 def test_causes_span_queues(start, open_page):
     server = start()
-    die(server, "mail", "no route to 10.0.0.1", "no route to 10.0.0.2", "disk full")
+    die(server, "mail", "no route to 10.0.0.1", "no route to 10.0.0.2")
     die(server, "sms", "no route to 10.0.0.3")
+    # The largest cause comes first, and not the newest.
+    die(server, "mail", "disk full")
     page = open_page(server, "dead")
     rows = page.get_by_role("region", name="Causes").locator("tbody tr")
     expect(rows).to_have_count(2)

@@ -96,7 +96,7 @@ def test_whom_does_it_affect(reader):
 
 
 def test_may_node_2_be_restarted(reader):
-    reader.reads(reader.page.get_by_role("main"), "any one may be restarted")
+    reader.reads(reader.page.get_by_role("main"), "All 3 nodes are reachable; any one may be restarted.")
     reader.assert_answered(clicks=0)
 
 

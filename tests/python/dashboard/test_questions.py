@@ -1,7 +1,5 @@
 """Questions that an on-call engineer asks, and the number of clicks needed to answer each."""
 
-from types import SimpleNamespace
-
 import pytest
 from dashboard_support import call
 from playwright.sync_api import expect
@@ -57,22 +55,6 @@ def test_who_holds_this_task_since_when(start, ask):
     assert clicks(page) == 0
 
 
-def test_requeue_what_died_of_that(start, ask):
-    server = start()
-    for order in range(5):
-        call(server, "SubmitTask", {"queue": "mail", "maxAttempts": "1"})
-        task = claim(server, "mail", "one")
-        message = f"order {order} has no address" if order % 2 else "no route to host"
-        call(server, "FailTask", {"uuid": task["uuid"], "attempt": task["attempt"], "message": message})
-    page = ask(server)
-    page.get_by_role("link", name="Show errors").click()
-    page.get_by_role("button", name="Requeue: mail, order * has no address").click()
-    page.get_by_role("dialog").get_by_role("button", name="Requeue").click()
-    expect(page.locator("tbody tr")).to_have_count(1)
-    assert clicks(page) == 3
-    assert call(server, "GetOverview")["dead"] == "3"
-
-
 def test_what_happened_at_that_time(start, ask):
     server = start()
     call(server, "SubmitTask", {"queue": "mail"})
@@ -99,9 +81,3 @@ def test_which_tenant_eats_the_capacity(start, ask):
     largest = page.get_by_role("region", name="Groups").locator("tbody tr").first
     expect(largest).to_contain_text("tenant-149")
     assert clicks(page) == 1
-
-
-def test_may_node_2_be_restarted(cluster, ask):
-    page = ask(SimpleNamespace(http_port=cluster.http_ports[0]))
-    expect(page.get_by_text("All 3 nodes are reachable; any one may be restarted.")).to_be_visible()
-    assert clicks(page) == 0
