@@ -1,4 +1,8 @@
-"""Chooses an async client's transport: HTTP for calls, and gRPC for streams and wherever HTTP doesn't work."""
+"""Chooses an async client's transport: HTTP for calls, and gRPC for streams and wherever HTTP doesn't work.
+
+Neither is enough alone. A proxy's port may accept only HTTP/2, whereas gRPC takes twice the CPU time per call, doesn't
+pass through an HTTP/1.1 proxy, and hangs after a fork.
+"""
 
 import asyncio
 import sys

@@ -1,19 +1,17 @@
-"""Writes HTTP/1.1 requests and reads responses. benches/clients/python_calls.py compares its cost with http.client."""
+"""Writes HTTP/1.1 requests and reads responses. `http.client` is slower, and cannot serve an event loop."""
 
-import functools
 import re
 from collections.abc import Awaitable, Callable, Mapping
 from typing import NamedTuple
+
+import httptools
 
 from .token_file import Metadata
 
 # The maximum size of a protobuf message.
 _MAX_BYTES = 2 << 30
 _MAX_HEAD_BYTES = 1 << 16
-_HEAD_END = re.compile(rb"\n\r?\n")
-_LINE_END = re.compile(rb"\n")
-_STATUS_LINE = re.compile(r"HTTP/1\.([01]) ([0-9]{3})\b")
-_CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,16})[ \t]*(;.*)?\r?\n")
+_FRAMING_HEADERS = ("content-length", "transfer-encoding")
 
 
 def request(host: str, path: str, body: bytes, metadata: Metadata, timeout_s: float) -> bytes:
@@ -54,89 +52,62 @@ class Response(NamedTuple):
 
 
 class ResponseReader:
-    """Reads one response (RFC 9112). `receive` returns the next bytes, or none at the end of the connection."""
+    """Reads one response with httptools. `receive` returns the next bytes, or none at the end of the connection."""
 
     def __init__(self, receive: Callable[[], Awaitable[bytes]]) -> None:
         self._receive = receive
-        self._unread = bytearray()
-        self._total = 0
+        self._parser = httptools.HttpResponseParser(self)
+        self._status = 0
+        """That of the final response, once its headers are complete."""
+        self._headers: dict[str, str] = {}
+        self._body: list[bytes] = []
+        self._is_complete = self._is_reusable = False
 
     async def read(self) -> Response:
         """Returns the final response, after any interim ones. Raises OSError."""
-        await self._fill()
-        # An HTTP/2 frame starts with its length.
-        if self._unread[0] == 0:
-            raise OnlyHttp2
-        status = 0
-        while status < 200:
-            status, headers, length, stays_open = _parse_head(await self._through(_HEAD_END))
-
-        if status in (204, 304):
-            body = b""
-        elif "transfer-encoding" in headers:
-            body = await self._chunks()
-        elif length is not None:
-            body = await self._take(length)
-        else:
-            while await self._fill(may_end=True):
-                pass
-            body, stays_open = bytes(self._unread), False
-        # The next call would mistake surplus bytes for its response.
-        return Response(status, headers, body, stays_open and not self._unread)
-
-    async def _chunks(self) -> bytes:
-        chunks: list[bytes] = []
-        while found := _CHUNK_SIZE.fullmatch(await self._through(_LINE_END)):
-            if (size := int(found[1], 16)) == 0:
-                while (await self._through(_LINE_END)).strip():
-                    pass
-                return b"".join(chunks)
-            chunks.append(await self._take(size))
-            if (await self._through(_LINE_END)).strip():
-                break
-        raise InvalidResponse("invalid chunk")
-
-    async def _through(self, end: re.Pattern[bytes]) -> bytes:
-        while not (found := end.search(self._unread)):
-            if len(self._unread) > _MAX_HEAD_BYTES:
-                raise InvalidResponse("the headers are too large")
-            await self._fill()
-        return await self._take(found.end())
-
-    async def _take(self, size: int) -> bytes:
-        while len(self._unread) < size:
-            await self._fill()
-        taken = bytes(self._unread[:size])
-        del self._unread[:size]
-        return taken
-
-    async def _fill(self, may_end: bool = False) -> bool:
-        received = await self._receive()
-        if not received and not may_end:
+        total = 0
+        try:
+            while not self._is_complete and (received := await self._receive()):
+                # An HTTP/2 frame starts with its length.
+                if not total and not received[0]:
+                    raise OnlyHttp2
+                total += len(received)
+                self._parser.feed_data(received)
+                if total > (_MAX_BYTES if self._status else _MAX_HEAD_BYTES):
+                    raise InvalidResponse("the response is too large")
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+            if not self._is_complete:
+                raise InvalidResponse(f"not a valid HTTP/1.1 response: {error}") from None
+        finally:
+            # The parser refers back to this object, which would keep the body until a garbage collection.
+            del self._parser
+        ends_with_connection = self._status and self._headers.keys().isdisjoint(_FRAMING_HEADERS)
+        if not (self._is_complete or ends_with_connection):
             raise ConnectionResetError("the server closed the connection")
-        self._total += len(received)
-        if self._total > _MAX_BYTES:
-            raise InvalidResponse("the response is too large")
-        self._unread += received
-        return bool(received)
+        return Response(self._status, self._headers, b"".join(self._body), self._is_reusable)
 
+    def on_message_begin(self) -> None:
+        """Stops the parser at surplus bytes, which the next call would mistake for its response."""
+        if self._is_complete:
+            self._is_reusable = False
+            raise InvalidResponse
+        self._headers.clear()
 
-# Consecutive responses usually have identical headers.
-@functools.lru_cache(32)
-def _parse_head(head: bytes) -> tuple[int, Mapping[str, str], int | None, bool]:
-    """Returns the status, the headers, the body's length, and whether the connection stays open."""
-    first, *lines = head.decode("latin-1").rstrip().split("\n")
-    if not (found := _STATUS_LINE.match(first)):
-        raise InvalidResponse(f"invalid status line: {first[:100]!r}")
-    headers: dict[str, str] = {}
-    for line in lines:
-        name, _, value = line.partition(":")
-        name, value = name.lower(), value.strip()
-        if headers.setdefault(name, value) != value:
-            headers[name] += f", {value}"
+    def on_header(self, name: bytes, value: bytes) -> None:
+        """Keeps a header, but no trailer."""
+        if not self._status:
+            self._headers[name.decode("latin-1").lower()] = value.decode("latin-1").strip()
 
-    length = headers.get("content-length")
-    if length is not None and not (length.isdecimal() and len(length) < 20):
-        raise InvalidResponse("invalid Content-Length")
-    stays_open = found[1] == "1" and "close" not in headers.get("connection", "").lower()
-    return int(found[2]), headers, None if length is None else int(length), stays_open
+    def on_headers_complete(self) -> None:
+        """Skips an interim response."""
+        if (status := self._parser.get_status_code()) >= 200:
+            self._status = status
+
+    def on_body(self, part: bytes) -> None:
+        """Keeps a part of the body."""
+        self._body.append(part)
+
+    def on_message_complete(self) -> None:
+        """Ends the reading after the final response."""
+        self._is_complete = self._status > 0
+        self._is_reusable = self._is_complete and self._parser.should_keep_alive()

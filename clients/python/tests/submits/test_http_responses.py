@@ -16,6 +16,7 @@ CASES = 1000
 OK = b"HTTP/1.1 200 OK\r\nContent-Type: application/proto\r\n"
 CHUNKED = OK + b"Transfer-Encoding: chunked\r\n\r\n"
 STALE = OK + b"Content-Length: 5\r\n\r\nstale"
+OFFER = b"Connection: Upgrade\r\nUpgrade: h2c\r\n"
 NOT_FOUND = b'{"code": "not_found"}'
 FRAGMENTS = [b"\r\n", b"\r\n\r\n", b"\n", b"0\r\n\r\n", b"-", b"9" * 11, b"f" * 20, b";", b" ", b"\0", b"\xff", STALE]
 
@@ -72,7 +73,7 @@ def valid(rng):
         body, outcome, head = NOT_FOUND, Code.NOT_FOUND, b"HTTP/1.1 404 Not Found\r\n"
     interim = [b"HTTP/1.1 100 Continue\r\n\r\n", b"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n"]
     head = b"".join(rng.choices(interim, k=rng.choice([0, 0, 1, 2]))) + head
-    head += rng.choice([b"", b"X-Content-Length: 1\r\n", b"Connection: keep-alive\r\n"])
+    head += rng.choice([b"", b"X-Content-Length: 1\r\n", b"Connection: keep-alive\r\n", OFFER])
     framing = rng.choice(["length", "length", "chunked", "close"])
     if framing == "length":
         name = rng.choice([b"content-length: ", b"Content-Length: ", b"CONTENT-LENGTH:"])
@@ -81,7 +82,7 @@ def valid(rng):
         return head + b"\r\n" + body, outcome, framing
     sizes = [b"%x", b"%X", b"00%x", b'%x;name="value"']
     chunks = b"".join(rng.choice(sizes) % len(piece) + b"\r\n" + piece + b"\r\n" for piece in split(rng, body))
-    end = rng.choice(sizes) % 0 + b"\r\n" + rng.choice([b"", b"Content-Length: 3\r\nB: c\r\n"]) + b"\r\n"
+    end = rng.choice(sizes) % 0 + b"\r\n" + rng.choice([b"", b"Content-Type: text/html\r\nB: c\r\n"]) + b"\r\n"
     return head + b"Transfer-Encoding: chunked\r\n\r\n" + chunks + end, outcome, framing
 
 
@@ -141,9 +142,10 @@ def test_a_mutated_response_has_one_outcome_however_it_is_split():
         OK + b"Content-Length: 4\r\nContent-Length: 9\r\n\r\nbody",
         CHUNKED + b"f" * 20 + b"\r\nbody",
         CHUNKED + b"-4\r\nbody\r\n0\r\n\r\n",
+        b"HTTP/1.1 101 Switching Protocols\r\n" + OFFER + b"\r\n",
     ],
 )
-def test_an_invalid_length_is_an_error(data):
+def test_an_invalid_response_is_an_error(data):
     assert blocking(Wire([data])) == (Code.UNAVAILABLE, False)
 
 
