@@ -77,14 +77,12 @@ export class Semaphore {
 /** A one-time event. */
 export class Latch {
   isSet = false;
-  #resolve = () => {};
-  readonly promise = new Promise<void>((resolve) => {
-    this.#resolve = resolve;
-  });
+  readonly #resolvers = Promise.withResolvers<void>();
+  readonly promise = this.#resolvers.promise;
 
   set(): void {
     // Node.js handles each further resolution of a promise in a slow hook.
-    if (!this.isSet) this.#resolve();
+    if (!this.isSet) this.#resolvers.resolve();
     this.isSet = true;
   }
 }

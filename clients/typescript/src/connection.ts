@@ -3,15 +3,15 @@
 import { type Post, postByFetch } from "./http.js";
 import { type Logger, loggerOf, warnOnce } from "./log.js";
 import { type Caller, Nodes, type Policy } from "./nodes.js";
-import { builtin, hasNodeNetwork, hasSockets } from "./platform.js";
+import { hasNodeNetwork, hasSockets } from "./platform.js";
 import type { ClientOptions, Settings } from "./settings.js";
 import { multiplexer } from "./transport/multiplexer.js";
-import { socketPool } from "./transport/socket-pool.js";
+import { postByNode } from "./transport/node-http.js";
 
 /** Uses persistent Node.js connections where they exist. Certificates require them. */
 function postFor({ tls }: Settings, ownFetch: ClientOptions["fetch"]): Post {
   if (ownFetch || !(hasNodeNetwork() || Object.values(tls ?? {}).some(Boolean))) return postByFetch(ownFetch);
-  return socketPool({ net: builtin("node:net", "tls"), tls: () => builtin("node:tls", "tls") }, tls);
+  return postByNode(tls);
 }
 
 export class Connection implements Caller {

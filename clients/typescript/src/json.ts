@@ -2,20 +2,15 @@
 
 import { InvalidValue } from "./errors.js";
 
-const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 /** A deeper value may be circular. */
 const MAX_ORDINARY_DEPTH = 32;
 
 /** Like `JSON.parse`, but integers that a `number` can't represent exactly become a `bigint`. */
 export function parse(text: string): unknown {
-  const plain = JSON.parse(text);
-  if (!/\d{16}/.test(text)) return plain;
-  const mark = crypto.randomUUID();
-  const isLarge = (token: string) => /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token));
-  const marked = text.replace(TOKENS, (token) => (isLarge(token) ? `"${mark}${token}"` : token));
-  if (marked.length === text.length) return plain;
-  return JSON.parse(marked, (_, value) =>
-    typeof value === "string" && value.startsWith(mark) ? BigInt(value.slice(mark.length)) : value,
+  // A reviver is several times slower.
+  if (!/\d{16}/.test(text)) return JSON.parse(text);
+  return JSON.parse(text, (_, value, { source = "" }) =>
+    /^-?\d+$/.test(source) && !Number.isSafeInteger(value) ? BigInt(source) : value,
   );
 }
 

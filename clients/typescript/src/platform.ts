@@ -5,9 +5,9 @@
 
 interface Builtins {
   "node:fs": typeof import("node:fs");
+  "node:http": typeof import("node:http");
   "node:http2": typeof import("node:http2");
-  "node:net": typeof import("node:net");
-  "node:tls": typeof import("node:tls");
+  "node:https": typeof import("node:https");
 }
 
 const host = globalThis as { process?: Partial<NodeJS.Process>; Buffer?: typeof Buffer; navigator?: { userAgent?: string } };

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { createServer, type RequestListener } from "node:http";
-import type { AddressInfo } from "node:net";
+import type { AddressInfo, Socket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { Client, defineTask } from "corndogs-client";
 import { recorder } from "./helpers.js";
@@ -49,6 +49,19 @@ test("a connection is not reused after the process was frozen", async (t) => {
   const after = await client.call("GetQueues");
   assert.notDeepEqual(after, before);
   assert.deepEqual(await client.call("GetQueues"), after);
+});
+
+test("a truncated, stalled or foreign response is retried", async (t) => {
+  const head = "HTTP/1.1 200 OK\r\ncontent-length: 20\r\n\r\n{}";
+  const faults: ((socket: Socket) => unknown)[] = [
+    (socket) => socket.end(head),
+    (socket) => socket.write(head),
+    (socket) => socket.write("-ERR unknown command\r\n"),
+    (socket) => socket.write("HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade: h2c\r\n\r\n"),
+  ];
+  const address = await node(t, ({ socket }, response) => faults.pop()?.(socket) ?? response.end('{"name": "aü🐕"}'));
+  const client = new Client(address, { tryTimeout: { milliseconds: 500 }, logger: recorder() });
+  assert.deepEqual(await client.call("GetQueues"), { name: "aü🐕" });
 });
 
 test("a gateway's status is retried or named", async (t) => {

@@ -4,7 +4,6 @@ import { seconds } from "../src/duration.js";
 import { parse, stringify } from "../src/json.js";
 import { FrameReader, frame } from "../src/link/frames.js";
 import { truncate } from "../src/platform.js";
-import { ResponseReader } from "../src/transport/response-reader.js";
 import { SEED } from "./helpers.js";
 
 /** Numbers below `end`, the same in each run with this `SEED`. */
@@ -35,45 +34,6 @@ test("frames are the same wherever their bytes are cut", () => {
 test("what is no frame is refused before it is waited for", () => {
   assert.throws(() => new FrameReader().read(Buffer.from("<html>")), /not a Corndogs frame/);
   assert.throws(() => new FrameReader().read(Buffer.from([0, 255, 255, 255, 255])), /not a Corndogs frame/);
-});
-
-test("HTTP responses are the same wherever their bytes are cut", () => {
-  const responses: [string, object, boolean][] = [
-    ["HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\naü🐕", {}, true],
-    ["HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200\r\ncontent-length:7\r\nConnection: Close\r\n\r\naü🐕", {}, false],
-    ["HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3;a=b\r\naü\r\n04\r\n🐕\r\n0\r\nTrailer: 1\r\n\r\n", {}, true],
-    [
-      "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nA\r\n\r\n\r\n0\r\n\r\n.\r\n0\r\n\r\n",
-      { body: "\r\n\r\n0\r\n\r\n." },
-      true,
-    ],
-    ["HTTP/1.0 200 OK\r\nX-Content-Length: 1\r\n\r\naü🐕", {}, false],
-    ["HTTP/1.1 429 Slow\r\nRetry-After: 2\r\nContent-Length: 0\r\n\r\n", { status: 429, retryAfter: "2", body: "" }, true],
-    ["HTTP/1.1 204 No Content\r\n\r\n", { status: 204, body: "" }, true],
-  ];
-  for (const [text, fields, isReusable] of responses) {
-    for (let size = 1; size <= Buffer.byteLength(text); size++) {
-      const [bytes, reader] = [Buffer.from(text), new ResponseReader()];
-      let response: object | undefined;
-      for (let at = 0; at < bytes.length; at += size) {
-        assert.equal(response, undefined);
-        response = reader.read(bytes.subarray(at, at + size));
-      }
-      const wanted = { status: 200, body: "aü🐕", retryAfter: undefined, ...fields };
-      assert.deepEqual([response ?? reader.end(), reader.isReusable], [wanted, isReusable], `${text} by ${size}`);
-    }
-  }
-});
-
-test("a malformed, truncated or oversized HTTP response is not accepted", () => {
-  const [head, read] = ["HTTP/1.1 200 OK\r\n", (text: string, reader = new ResponseReader()) => reader.read(Buffer.from(text))];
-  const lengths = ["content-length: -1", "content-length: 1\r\ncontent-length: 2"].map((field) => `${head}${field}\r\n\r\n`);
-  const chunks = ["x\r\n", "1\r\nab\r\n"].map((chunk) => `${head}transfer-encoding: chunked\r\n\r\n${chunk}`);
-  for (const text of ["-ERR unknown\r\n", head + "x".repeat(70_000), ...lengths, ...chunks])
-    assert.throws(() => read(text), /not a valid HTTP/);
-  const [short, long] = [new ResponseReader(), new ResponseReader()];
-  assert.equal(read(`${head}content-length: 3\r\n\r\n{}`, short) ?? short.end(), undefined);
-  assert.deepEqual([read(`${head}content-length: 2\r\n\r\n{}more`, long)?.body, long.isReusable], ["{}", false]);
 });
 
 test("any value comes back as it was", () => {

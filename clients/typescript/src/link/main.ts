@@ -5,14 +5,13 @@
 
 import { writeSync } from "node:fs";
 import type { Server } from "node:http";
-import net from "node:net";
-import tls from "node:tls";
+import type { AddressInfo } from "node:net";
 import { parentPort, workerData } from "node:worker_threads";
 import { Latch } from "../abort.js";
 import { CorndogsError } from "../errors.js";
 import type { Logger } from "../log.js";
 import { Nodes } from "../nodes.js";
-import { socketPool } from "../transport/socket-pool.js";
+import { postByNode } from "../transport/node-http.js";
 import { serveHealth, Vitals } from "./health.js";
 import { Leases } from "./leases.js";
 import { DUPLICATE_SIGNAL_MS, now, type Setup, SIGNALS, type ToLink, type ToProgram } from "./messages.js";
@@ -35,7 +34,7 @@ const headers = {
   "corndogs-confirms": "late",
   "corndogs-instance": setup.instance,
 };
-const nodes = new Nodes(settings, socketPool({ net, tls: () => tls }, settings.tls), log, { headers });
+const nodes = new Nodes(settings, postByNode(settings.tls), log, { headers });
 const leases = new Leases(setup, nodes, log, tell);
 const [stopping, hurried, detached] = [new Latch(), new Latch(), new Latch()];
 let healthServer: Server | undefined;
@@ -105,7 +104,7 @@ async function run(): Promise<void> {
   if (setup.healthAddress) {
     const vitals = new Vitals(setup.concurrency, setup.vitals);
     healthServer = await serveHealth(setup.healthAddress, () => vitals.problem());
-    log.info(`serving the health check on port ${(healthServer.address() as net.AddressInfo).port}`);
+    log.info(`serving the health check on port ${(healthServer.address() as AddressInfo).port}`);
   }
   const inState = setup.state ? ` in the state ${setup.state}` : "";
   log.info(`started: claiming tasks of ${setup.queues.join(", ")}${inState} from ${settings.addresses.join(", ")}`);
