@@ -22,7 +22,8 @@ type definition struct {
 	settings settings
 }
 
-// NewTask defines a task. Submitters and workers in all languages identify it by its name.
+// NewTask defines a task. Submitters and workers in all languages identify it by its name. It panics if the name is
+// empty, or if a [Backoff] is out of range.
 func NewTask[A any](name string, options ...Option) *Task[A] {
 	return &Task[A]{define(name, options)}
 }
@@ -38,7 +39,12 @@ func define(name string, options []Option) definition {
 	if name == "" {
 		panic("corndogs: a definition requires a name")
 	}
-	return definition{name, defaults(name).with(options)}
+	defined := definition{name, defaults(name).with(options)}
+	// A worker sends the backoff with each failure, which the server would reject as a whole.
+	if problem := backoffProblem(defined.settings.request.RetryBackoff); problem != "" {
+		panic("corndogs: " + name + ": " + problem)
+	}
+	return defined
 }
 
 // Name returns the name that the tasks store in the metadata key "function".

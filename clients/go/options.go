@@ -63,7 +63,7 @@ func (s settings) with(options []Option) settings {
 
 // fallbacks returns the retry policy that a definition declares, for tasks that were submitted without one.
 func (s *settings) fallbacks() (backoff wire.Backoff, maxAttempts wire.Int) {
-	if !s.request.QueueRetryBackoff && s.request.RetryBackoff.Initial > 0 {
+	if !s.request.QueueRetryBackoff {
 		backoff = *s.request.RetryBackoff
 	}
 	if !s.request.QueueMaxAttempts {
@@ -143,7 +143,7 @@ func MaxAttempts(attempts int) Option {
 // Backoff is an [Option] that sets the exponential backoff after a failure. The default is the queue's setting, or else
 // one second, doubling up to one hour. Its durations are rounded up to whole seconds.
 type Backoff struct {
-	// Initial is the first delay.
+	// Initial is the first delay, up to one year. It is required.
 	Initial time.Duration
 	// Cap is the maximum delay. If it is 0 and neither [MaxAttempts] nor the queue sets the attempts, the cap is one hour
 	// or Initial, whichever is longer. Otherwise, 0 means one year.
@@ -166,6 +166,21 @@ func (b Backoff) message() *wire.Backoff {
 		FactorPercent: wire.Int(math.Round(100 * b.Factor)),
 		JitterPercent: wire.Int(math.Round(100 * b.Jitter)),
 	}
+}
+
+// backoffProblem returns why the server would reject a backoff, or "".
+func backoffProblem(b *wire.Backoff) string {
+	switch year := wire.Seconds(maxWait); {
+	case b.Initial < 1 || b.Initial > year:
+		return "Backoff.Initial must be positive, and at most 365 days"
+	case b.Cap < 0 || b.Cap > year:
+		return "Backoff.Cap must be from 0 to 365 days"
+	case b.FactorPercent != 0 && (b.FactorPercent < 100 || b.FactorPercent > 10_000):
+		return "Backoff.Factor must be from 1 to 100"
+	case b.JitterPercent < 0 || b.JitterPercent > 100:
+		return "Backoff.Jitter must be from 0 to 1"
+	}
+	return ""
 }
 
 func backoffOf(message *wire.Backoff) Backoff {

@@ -1,6 +1,7 @@
 package corndogs
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -29,4 +30,29 @@ func TestFallbackBackoffGetsNoDefaultCap(t *testing.T) {
 	if fallback, _ := defined.fallbacks(); fallback != (wire.Backoff{Initial: 10}) {
 		t.Errorf("got %+v", fallback)
 	}
+}
+
+func TestDefinitionRejectsBackoffThatTheServerWouldReject(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	for backoff, field := range map[Backoff]string{
+		{Cap: time.Hour}:                          "Initial",
+		{Initial: year + time.Second}:             "Initial",
+		{Initial: time.Second, Cap: -time.Second}: "Cap",
+		{Initial: time.Second, Cap: 2 * year}:     "Cap",
+		{Initial: time.Second, Factor: 0.5}:       "Factor",
+		{Initial: time.Second, Factor: 101}:       "Factor",
+		{Initial: time.Second, Jitter: -0.1}:      "Jitter",
+		{Initial: time.Second, Jitter: 20}:        "Jitter",
+	} {
+		func() {
+			defer func() {
+				if message, _ := recover().(string); !strings.Contains(message, "mail: Backoff."+field+" must") {
+					t.Errorf("%+v: got the panic %q", backoff, message)
+				}
+			}()
+			NewTask[None]("mail", backoff)
+		}()
+	}
+	NewTask[None]("mail", Backoff{Initial: time.Millisecond, Factor: 1})
+	NewTask[None]("mail", Backoff{Initial: year, Cap: year, Factor: 100, Jitter: 1})
 }

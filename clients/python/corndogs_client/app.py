@@ -229,6 +229,9 @@ class App(Registry, TaskCalls):
                 f"handles_cancel={handles_cancel!r} is not supported; put all compensations and cleanup inside "
                 '`job.uncancelable()`, and then set handles_cancel="strict"'
             )
+        if isinstance(backoff, RetryBackoff):
+            # A worker sends the backoff with each failure, which the server would reject as a whole.
+            backoff._check()
         options = Submit(
             queue or self.name,
             current_state=state,

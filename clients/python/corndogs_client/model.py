@@ -24,6 +24,7 @@ T = TypeVar("T")
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 NO_TIMEOUT = timedelta(seconds=-1)
 """Pass this as a timeout or lease to disable it."""
+_MAX_BACKOFF = timedelta(days=365)
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +48,17 @@ class RetryBackoff:
             factor_percent=self.factor_percent,
             jitter_percent=self.jitter_percent,
         )
+
+    def _check(self) -> None:
+        """Raises ValueError if the server would reject this backoff."""
+        if not timedelta(0) < self.initial <= _MAX_BACKOFF:
+            raise ValueError(f"backoff.initial: must be positive and at most 365 days, got {self.initial}")
+        if self.cap and not timedelta(0) < self.cap <= _MAX_BACKOFF:
+            raise ValueError(f"backoff.cap: must be positive and at most 365 days, got {self.cap}")
+        if self.factor_percent and not 100 <= self.factor_percent <= 10_000:
+            raise ValueError(f"backoff.factor_percent: must be from 100 to 10,000, got {self.factor_percent}")
+        if not 0 <= self.jitter_percent <= 100:
+            raise ValueError(f"backoff.jitter_percent: must be from 0 to 100, got {self.jitter_percent}")
 
 
 DEFAULT_BACKOFF = RetryBackoff(timedelta(seconds=1), cap=timedelta(hours=1), jitter_percent=20)

@@ -137,6 +137,26 @@ def test_a_first_delay_alone_keeps_the_default_cap(app, seconds, options, cap):
     assert (app.client.get(task).retry_backoff.cap or timedelta(days=365)) == timedelta(seconds=cap)
 
 
+@pytest.mark.parametrize(
+    ("field", "valid", "invalid"),
+    [
+        ("initial", [timedelta(milliseconds=1), timedelta(days=365)], [timedelta(0), timedelta(days=366)]),
+        ("cap", [None, timedelta(days=365)], [timedelta(seconds=-1), timedelta(days=366)]),
+        ("factor_percent", [100, 10_000], [2, 10_001]),
+        ("jitter_percent", [0, 100], [-1, 101]),
+    ],
+)
+def test_a_definition_rejects_a_backoff_that_the_server_would_reject(app, field, valid, invalid):
+    def backoff(value):
+        return RetryBackoff(**{"initial": timedelta(seconds=1), field: value})
+
+    for value in invalid:
+        with pytest.raises(ValueError, match=f"backoff.{field}: must"):
+            define(app, "mail", backoff=backoff(value))
+    for number, value in enumerate(valid):
+        define(app, f"mail{number}", backoff=backoff(value)).submit(7)
+
+
 def test_a_function_that_shares_its_key_with_all_still_lists_its_aliases(app):
     mail = define(app, "mail", unique="order-{order}", aliases=["send"], shares_key=True)
     assert mail.task(7).metadata["corndogs.shared_key"] == "*,send"

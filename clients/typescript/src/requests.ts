@@ -78,6 +78,15 @@ export function backoffOf({ initial, cap, factor = 2, jitter = 0 }: Backoff): wi
   };
 }
 
+/** Returns why the server would reject a backoff, if it would. */
+export function backoffProblem({ initial, cap, factorPercent, jitterPercent }: wire.Backoff = {}): string | undefined {
+  const [factor, jitter] = [Number(factorPercent) || 200, Number(jitterPercent ?? 0)];
+  if (Number(initial) > wire.MAX_DELAY_S) return "backoff.initial must be at most 365 days";
+  if (Number(cap) > wire.MAX_DELAY_S) return "backoff.cap must be at most 365 days";
+  if (factor < 100 || factor > 10_000) return "backoff.factor must be from 1 to 100";
+  return jitter < 0 || jitter > 100 ? "backoff.jitter must be from 0 to 1" : undefined;
+}
+
 /** Without attempts or a cap, a policy gets the default cap. For a submit, the server applies that rule. */
 export function policyBackoffOf({
   backoff,

@@ -1,7 +1,7 @@
 /** Task definitions, which both submitters and workers import. */
 
 import { rowOf } from "./outbox.js";
-import { capture } from "./requests.js";
+import { backoffOf, backoffProblem, capture } from "./requests.js";
 import type { InputOf, OutputOf, Schema } from "./schema.js";
 import type { AnyDefinition, ClientRef, Submission, SubmitOptions, TaskDefinition, TaskOptions } from "./types.js";
 
@@ -34,6 +34,9 @@ export function defineTask(name: string, options: AnyDefinition["options"] = {})
     const remedy = 'put all compensations and cleanup inside `uncancelable`, and then set handlesCancel: "strict"';
     throw new TypeError(`${name}: handlesCancel: ${options.handlesCancel} is not supported; ${remedy}`);
   }
+  // A worker sends the backoff with each failure, which the server would reject as a whole.
+  const problem = options.backoff && backoffProblem(backoffOf(options.backoff));
+  if (problem) throw new RangeError(`${name}: ${problem}`);
   const definition = {
     name,
     queue: options.queue || "default",

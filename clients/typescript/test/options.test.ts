@@ -131,6 +131,17 @@ test("handlesCancel rejects other values, and names the remedy", () => {
     assert.throws(() => defineTask("saga", { handlesCancel } as object), /`uncancelable`.*handlesCancel: "strict"/);
 });
 
+test("a definition rejects a backoff that the server would reject", () => {
+  const [initial, year, tooLong] = [{ seconds: 1 }, { days: 365 }, { days: 366 }];
+  const invalid = { initial: [tooLong], cap: [tooLong], factor: [0.5, 101], jitter: [-0.1, 20] };
+  for (const [name, values] of Object.entries(invalid)) {
+    const expected = { name: "RangeError", message: new RegExp(`^mail: backoff.${name} must`) };
+    for (const value of values) assert.throws(() => defineTask("mail", { backoff: { initial, [name]: value } }), expected);
+  }
+  defineTask("mail", { backoff: { initial, factor: 1, jitter: 0 } });
+  defineTask("mail", { backoff: { initial: year, cap: year, factor: 100, jitter: 1 } });
+});
+
 test("options without an effect warn once", async () => {
   const { client, worker, count } = setUp();
   const slow = defineTask("slow", { timeLimit: { milliseconds: 1 } });
