@@ -113,3 +113,18 @@ def row_55_a_shared_submit_with_an_unknown_outcome_is_retried(trial):
     gate.change_results = forget
     submit_until_shared(trial, trial.adapter(gate.address), gate)
     are_retried_alone(gate)
+
+
+def row_55_a_gateway_that_rejects_shared_messages_receives_no_more(trial):
+    for code in (StatusCode.UNIMPLEMENTED, StatusCode.PERMISSION_DENIED):
+        gate = trial.gate()
+        gate.refuse = lambda call, code=code: code if call.method == "SubmitEach" else time.sleep(0.1)
+        adapter = trial.adapter(gate.address)
+
+        def submit(adapter=adapter, gate=gate):
+            outcomes = adapter.do("submit_concurrently", submits=[numbered(trial.queue, n) for n in range(SUBMITS)])
+            assert [number_of(trial, outcome) for outcome in outcomes] == list(range(SUBMITS))
+            return len(gate.of("SubmitEach"))
+
+        rejected = until(submit, "a shared message")
+        assert submit() == rejected, code

@@ -22,7 +22,7 @@ const (
 	maxSharedBytes = 256 << 10
 	// A larger submit is sent alone.
 	maxSharedSubmitBytes = 64 << 10
-	// How long submits are sent alone after a gateway has rejected SubmitEach as unknown.
+	// How long submits are sent alone after a gateway has rejected SubmitEach.
 	shareAgainAfter = 5 * time.Minute
 )
 
@@ -150,7 +150,7 @@ func (n *Nodes) sendMessage(at int32, submits []*waitingSubmit) {
 	results, err := n.trySubmits(n.all[at], submits, token)
 	if err == nil {
 		n.outage.recordRecovery(n.all[at].address)
-	} else if wire.CodeOf(err) == wire.Unimplemented {
+	} else if code := wire.CodeOf(err); code == wire.Unimplemented || code == wire.PermissionDenied {
 		n.submits.mu.Lock()
 		n.submits.aloneUntil = time.Now().Add(shareAgainAfter)
 		n.submits.mu.Unlock()

@@ -19,6 +19,8 @@ _MAX_SUBMITS = 100
 # Below the default request size limits of proxies.
 _MAX_BYTES = 256 << 10
 _LARGE_BYTES = _MAX_BYTES // 4
+# How long submits are sent alone after a gateway has rejected SubmitEach.
+_SHARE_AGAIN_S = 300.0
 
 
 class Pending(Generic[W]):
@@ -59,6 +61,7 @@ class Submitter:
 
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
+        self._share_from = 0.0
 
     async def submit(self, request: pb.SubmitTaskRequest, key: str | None) -> Task:
         """Submits a task. Raises an error from the errors module."""
@@ -70,6 +73,7 @@ class Submitter:
     def _can_share(self, submit: Pending[W]) -> bool:
         return (
             len(submit.data) <= _LARGE_BYTES
+            and submit.began >= self._share_from
             # A shared response has no payloads, and that of an existing task may differ from the request's.
             and not submit.request.unique_key
             # A key that is not a valid header raises an error, which only its own caller should see.
@@ -104,6 +108,8 @@ class Submitter:
             self._nodes.fail_over(answer.address)
             for submit in submits:
                 submit.outcome = answer
+        elif answer.error.code in (Code.UNIMPLEMENTED, Code.PERMISSION_DENIED):
+            self._share_from = now() + _SHARE_AGAIN_S
 
     def _outcome(self, result: pb.SubmitResult, address: str) -> pb.SubmitResult | Failure:
         if not result.code:
