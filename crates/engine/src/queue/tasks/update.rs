@@ -91,11 +91,32 @@ fn reject_unless_repeated(
     Ok(reject(rejection))
 }
 
-/// Identifies an attempt's move, and is never 0.
+/// Identifies an attempt's move by all that it requests for the task, and is never 0.
 fn digest(update: &Update) -> u64 {
-    let attempt = update.target.as_ref().map_or(0, |target| target.attempt);
-    let seed = xxh3_64_with_seed(update.new_state.as_bytes(), attempt.unsigned_abs());
-    xxh3_64_with_seed(&update.payload, seed).max(1)
+    let numbers = [
+        update.target.as_ref().map_or(0, |target| target.attempt),
+        if update.keeps_priority {
+            0
+        } else {
+            update.priority
+        },
+        update.timeout_s,
+    ];
+    let flags = [
+        update.keeps_state,
+        update.keeps_priority,
+        update.clear_steps,
+    ];
+    let numbers = numbers.map(i64::to_le_bytes);
+    let parts = [
+        numbers.as_flattened(),
+        &flags.map(u8::from),
+        update.new_state.as_bytes(),
+        update.auto_target_state.as_bytes(),
+        &update.payload,
+    ];
+    let chain = |seed, part| xxh3_64_with_seed(part, seed);
+    parts.into_iter().fold(0, chain).max(1)
 }
 
 /// Records the update, with the costs and the steps of an attempt that it ends.

@@ -96,8 +96,8 @@ pub struct User {
     now_s: i64,
     /// The response to the last claim. Its lease may have ended.
     claimed: Option<Arc<Task>>,
-    /// The state to which the worker of that claim has moved the task.
-    moved_to: Option<&'static str>,
+    /// The state and the `auto_target_state` with which the worker of that claim has moved the task.
+    moved_to: Option<(&'static str, &'static str)>,
     /// The stage that the user last named.
     pub stage: &'static str,
     /// Whether the user has given the waiting task a timeout, which may move it.
@@ -143,13 +143,14 @@ impl User {
             self.waited_in = after.current_state.to_string();
         }
         let has_changed = before.as_ref() != Some(&after);
-        if let (Call::Update(state, _), Outcome::Task(Some(_))) = (call, outcome) {
+        if let (Call::Update(state, working), Outcome::Task(Some(_))) = (call, outcome) {
             // The retry of a move succeeds too, but must not undo what has happened since.
-            if self.moved_to == Some(state) {
+            if self.moved_to == Some((state, working)) {
                 assert!(!has_changed, "{call:?} was applied twice");
             } else {
+                assert!(has_changed, "{call:?} was taken for a retry");
                 assert_eq!(&*after.current_state, state, "{call:?} succeeded");
-                self.moved_to = (!after.is_in_flight()).then_some(state);
+                self.moved_to = (!after.is_in_flight()).then_some((state, working));
             }
         }
         let was_held = before.is_some_and(|task| task.is_in_flight());
