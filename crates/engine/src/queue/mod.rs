@@ -9,13 +9,13 @@ pub mod admin;
 pub mod base;
 pub(crate) mod cascade;
 pub mod erase_errors;
-mod gated_commands;
 pub mod handlers;
 pub mod incidents;
 pub mod limits;
 pub mod maintenance;
 pub mod record_limit;
 pub mod records;
+mod replay;
 pub mod rules;
 pub mod schedule;
 pub mod schedule_outcomes;
@@ -32,13 +32,13 @@ pub use tasks::take_over::{fence_key, fence_of};
 #[cfg(test)]
 mod tests;
 
-use self::gated_commands::plan_gated;
+use self::base::step::{Step, reject};
 use self::limits::queue_limits::count_rejected;
 use self::maintenance::run_timers;
 use crate::now::Now;
 use crate::proto::durable::{Command, LogEntry, WriteRecords, command::Kind};
 use crate::store::rows::Position;
-use crate::store::{StoreError, ViewMut};
+use crate::store::{Change, StoreError, View, ViewMut};
 use crate::version;
 
 /// Applies one log entry. First, delayed tasks that are due become claimable, and tasks that missed their start
@@ -75,12 +75,7 @@ pub fn apply_each(
     let mut outcomes = Vec::with_capacity(commands.len());
     let promoted =
         base::step::due_before_commands(&*store, (before, now), maintenance::delayed::promote_due)?;
-    match store.has(version::HELD_ORDERING_KEYS) && !promoted.is_empty() {
-        true => cascade::record_all(store, promoted)?,
-        false => promoted
-            .into_iter()
-            .try_for_each(|change| store.record(change))?,
-    }
+    record_promotions(store, promoted)?;
     for change in limits::set_queue::resume_due(store, now) {
         cascade::record_all(store, vec![change])?;
     }
@@ -104,6 +99,15 @@ pub fn apply_each(
     Ok(outcomes)
 }
 
+fn record_promotions(store: &mut impl ViewMut, promoted: Vec<Change>) -> Result<(), StoreError> {
+    if promoted.is_empty() || !store.has(version::HELD_ORDERING_KEYS) {
+        return promoted
+            .into_iter()
+            .try_for_each(|change| store.record(change));
+    }
+    cascade::record_all(store, promoted)
+}
+
 /// Applies one command: computes all its changes, then records them. A batch whose items must see the changes of
 /// earlier items is applied item by item.
 ///
@@ -118,10 +122,13 @@ fn apply_command<S: ViewMut>(
     command: Command,
 ) -> Result<Outcome, StoreError> {
     let Command {
-        kind,
+        mut kind,
         key,
         audit_record,
     } = command;
+    if let Some(kind) = &mut kind {
+        replay::clear_ignored_fields(store.header().version, kind);
+    }
     if let Some(change) = handlers::holds::reported_by(store, kind.as_ref()) {
         store.record(change)?;
     }
@@ -185,11 +192,8 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         tasks::claim_obstacles::set_aside(store, now, claim)?;
     }
     let (view, may_erase) = (&*store, store.has(version::ERROR_DELETION));
-    let (mut operations, mut notices) = (Vec::new(), Vec::new());
-    let may_end_more = kind.as_ref().is_some_and(may_end_other_tasks);
-    let is_limited = kind.as_ref().is_some_and(is_limited_by_bytes);
-    let submitted = count_submitted(kind.as_ref());
-    let effects = tasks::effects::pending(view, kind.as_ref())?;
+    let mut rest = Aftermath::of(view, kind.as_ref())?;
+    let (operations, notices) = (&mut rest.operations, &mut rest.notices);
     let step = match kind {
         Some(Kind::Submit(submit)) => tasks::submit::step(view, now, submit),
         Some(Kind::Claim(claim)) => tasks::claim::step(view, now, claim),
@@ -213,7 +217,7 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::PlanTick(plan)) => schedule::plan_tick(view, now, plan),
         Some(Kind::RunSchedule(run)) => schedule::run(view, now, run),
         Some(Kind::Forget(forget)) => maintenance::purge_expired::step(view, now, forget),
-        Some(Kind::Bulk(bulk)) => tasks::bulk::step(view, now, bulk, &mut operations, &mut notices),
+        Some(Kind::Bulk(bulk)) => tasks::bulk::step(view, now, bulk, operations, notices),
         Some(Kind::SetQueue(set)) => limits::set_queue::step(view, now, set),
         Some(Kind::Regroup(regroup)) => limits::regroup::step(view, regroup),
         Some(Kind::RaiseVersion(raise)) => admin::raise_version::step(view, raise),
@@ -226,39 +230,66 @@ fn dispatch(store: &mut impl ViewMut, now: Now, kind: Option<Kind>) -> Result<Ou
         Some(Kind::WriteRecords(write)) => return records::apply(store, now, write),
         Some(Kind::SetLimit(set)) => limits::set_limit::step(view, set),
         Some(Kind::PauseLimit(pause)) => limits::pause_limit::step(view, now, pause),
-        Some(Kind::DiscardValues(discard)) if view.has(version::VALUE_REPAIR) => {
-            return maintenance::lost_values::apply(store, &discard);
-        }
+        Some(Kind::SaveStep(save)) => steps::save::save(view, &save),
+        Some(Kind::BeginStep(begin)) => steps::save::begin(view, &begin),
+        Some(Kind::Signal(signal)) => steps::save::signal(view, &signal),
+        Some(Kind::Suspend(suspend)) => tasks::suspend::step(view, &suspend, operations),
+        Some(Kind::SendMessage(send)) => tasks::send_message::step(view, now, send),
+        Some(Kind::Release(release)) => tasks::release::step(view, now, release),
+        Some(Kind::UndoClaim(undo)) => return tasks::unreceived_claims::apply(store, now, undo),
+        Some(Kind::FailOverdue(overdue)) => rules::time_limit::step(view, now, &overdue),
+        Some(Kind::SetPayloadRetention(it)) => Ok(rules::kept_payloads::set_default(view, it)),
+        Some(Kind::PurgePayloads(purge)) => rules::kept_payloads::purge(view, &purge),
+        Some(Kind::PurgeDead(purge)) => maintenance::purge_dead::step(view, now, &purge),
+        Some(Kind::RecordIncidents(record)) => incidents::step(view, now, record),
+        Some(Kind::DiscardValues(it)) => return maintenance::lost_values::apply(store, &it),
         Some(Kind::EraseErrors(it)) if may_erase => return erase_errors::apply(store, &it),
-        Some(Kind::UndoClaim(undo)) if view.has(version::UNRECEIVED_CLAIMS) => {
-            return tasks::unreceived_claims::apply(store, now, undo);
-        }
-        kind => plan_gated(view, now, kind, &mut operations),
+        Some(Kind::EraseErrors(_)) | None => Ok(reject(Rejection::Malformed {
+            reason: "this version does not support its kind",
+        })),
     };
-    if let Some(effects) = effects {
-        return tasks::effects::apply(store, now, step?, effects);
-    }
-    let (outcome, mut changes) = match is_limited {
-        true => limits::byte_limit::admit(view, step?),
-        false => step?,
-    };
-    changes.extend(count_rejected(view, &outcome, submitted));
-    cascade::record_all(store, changes)?;
-    cascade::change_children(store, operations)?;
-    write_notices(store, now, notices)?;
-    match may_end_more {
-        true => workflows::cancel_run::refresh_outcome(store, outcome),
-        false => Ok(outcome),
-    }
+    rest.record(store, now, step?)
 }
 
-fn write_notices(
-    store: &mut impl ViewMut,
-    now: Now,
+/// What remains to be done once a command's step is planned.
+struct Aftermath {
+    effects: Option<tasks::effects::Pending>,
+    operations: Vec<steps::children::ChildOperation>,
     notices: Vec<WriteRecords>,
-) -> Result<(), StoreError> {
-    for notice in notices {
-        records::write_all(store, now, notice)?;
+    may_end_more: bool,
+    is_limited: bool,
+    submitted: usize,
+}
+
+impl Aftermath {
+    fn of(view: &impl View, kind: Option<&Kind>) -> Result<Self, StoreError> {
+        Ok(Self {
+            effects: tasks::effects::pending(view, kind)?,
+            operations: Vec::new(),
+            notices: Vec::new(),
+            may_end_more: kind.is_some_and(may_end_other_tasks),
+            is_limited: kind.is_some_and(is_limited_by_bytes),
+            submitted: count_submitted(kind),
+        })
     }
-    Ok(())
+
+    fn record(self, store: &mut impl ViewMut, now: Now, step: Step) -> Result<Outcome, StoreError> {
+        if let Some(effects) = self.effects {
+            return tasks::effects::apply(store, now, step, effects);
+        }
+        let (outcome, mut changes) = match self.is_limited {
+            true => limits::byte_limit::admit(&*store, step),
+            false => step,
+        };
+        changes.extend(count_rejected(&*store, &outcome, self.submitted));
+        cascade::record_all(store, changes)?;
+        cascade::change_children(store, self.operations)?;
+        for notice in self.notices {
+            records::write_all(store, now, notice)?;
+        }
+        match self.may_end_more {
+            true => workflows::cancel_run::refresh_outcome(store, outcome),
+            false => Ok(outcome),
+        }
+    }
 }

@@ -16,7 +16,6 @@ use crate::proto::durable::{RecordWrite, StoredRecord, WriteRecords};
 use crate::queue::{Outcome, Rejection};
 use crate::store::rows::{ExpiringKey, ExpiringKind, ExpiringRow, Expiry, Footprint, Name};
 use crate::store::{Change, StoreError, View, ViewMut};
-use crate::version;
 
 /// Added to expiry times, so that records have their own range of the expiry index, before that of results.
 const EXPIRY_OFFSET_NS: i64 = 1 << 61;
@@ -142,10 +141,6 @@ pub(crate) fn apply(
     now: Now,
     command: WriteRecords,
 ) -> Result<Outcome, StoreError> {
-    if !store.has(version::RECORDS) {
-        let reason = "this version does not support its kind";
-        return Ok(Outcome::Refused(Rejection::Malformed { reason }));
-    }
     match check_totals(store, &command)? {
         Some(rejection) => Ok(Outcome::Refused(rejection)),
         None => write_all(store, now, command),

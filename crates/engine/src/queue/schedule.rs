@@ -52,20 +52,13 @@ pub(super) fn put(view: &impl View, now: Now, mut put: PutSchedule) -> Result<St
             reason: "it contains no schedule",
         }));
     };
-    if !view.has(version::RETRY_DEFAULTS)
-        && let Some(submit) = &mut schedule.task
-    {
-        // Other nodes may not support these fields, and all nodes must store the same document.
-        (submit.queue_max_attempts, submit.queue_backoff) = (None, None);
-    }
     let generation = now.wall_ns.max(0).unsigned_abs();
     let before = find(view, &put.name)?;
     if view.has(version::PROTECTED_PAUSES) {
         schedule_source::protect_pause(before.as_ref(), &mut schedule, &mut put.keeps_pause);
     }
-    match view.has(version::SCHEDULE_SOURCES) {
-        true => schedule_source::resolve(before.as_ref(), &mut schedule, put.keeps_pause),
-        false => schedule.declared_by.clear(),
+    if view.has(version::SCHEDULE_SOURCES) {
+        schedule_source::resolve(before.as_ref(), &mut schedule, put.keeps_pause);
     }
     match before {
         Some(before) => {
@@ -196,7 +189,7 @@ pub(super) fn tick(view: &impl View, now: Now, tick: Tick) -> Result<Step, Store
             (Outcome::Task(None), Vec::new())
         }
         None => {
-            let reason = match tick.is_author_denied && view.has(version::SCHEDULE_SOURCES) {
+            let reason = match tick.is_author_denied {
                 true => "its author was no longer authorized to submit to its queue",
                 false if expired.is_some() => "its task's time to live had already passed",
                 false => "no node could handle it in time",

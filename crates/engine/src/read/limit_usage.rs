@@ -11,7 +11,6 @@ use crate::store::keyed_limits::Limit;
 use crate::store::limit_capacity::{self, INDEFINITELY};
 use crate::store::rows::{DEAD, ExpiringKey, Name, Task};
 use crate::store::{OversizedHeads, StoreError, View};
-use crate::version;
 
 /// The maximum number of queues that are searched for an oversized task of one key.
 const MAX_SEARCHED_QUEUES: usize = 100;
@@ -231,8 +230,7 @@ pub fn blocking_task(
 ) -> Result<Vec<LimitUsage>, StoreError> {
     let limits = view.controls().limits();
     let mut found = Vec::new();
-    let cannot_overtake = task.extras.is_in_order || !view.has(version::OVERSIZED_TASKS_YIELD);
-    let head = match cannot_overtake {
+    let head = match task.extras.is_in_order {
         true => view.next_in_group(task, None)?,
         false => None,
     };

@@ -15,7 +15,6 @@ use crate::store::rows::{
 };
 use crate::store::stats::{Histogram, Resolution, Subject, SubjectKind};
 use crate::store::{StoreError, View};
-use crate::version;
 
 const MINUTE_NS: i64 = 60_000_000_000;
 const DAY_NS: i64 = 24 * 60 * MINUTE_NS;
@@ -39,8 +38,8 @@ pub struct WorkerLiveness {
     worked: BTreeMap<Name, Histogram>,
     /// The same by queue and working state.
     stages: BTreeMap<Name, BTreeMap<Name, Histogram>>,
-    /// The run times of the last week, so that a daily function has enough. `None` in earlier cluster versions.
-    functions: Option<BTreeMap<Subject, Histogram>>,
+    /// The run times of the last week, so that a daily function has enough.
+    functions: BTreeMap<Subject, Histogram>,
 }
 
 impl WorkerLiveness {
@@ -68,22 +67,18 @@ impl WorkerLiveness {
                 _ => {}
             }
         }
-        if view.has(version::FUNCTION_STATISTICS) {
-            let week = figures.window(
-                now_ns - 7 * DAY_NS,
-                now_ns,
-                now_ns,
-                Some(Resolution::FunctionDay),
-            );
-            let totals = figures
-                .totals(week, SubjectKind::Function, None)
-                .into_iter();
-            signs.functions = Some(
-                totals
-                    .map(|(subject, cell)| (subject.clone(), cell.worked))
-                    .collect(),
-            );
-        }
+        let week = figures.window(
+            now_ns - 7 * DAY_NS,
+            now_ns,
+            now_ns,
+            Some(Resolution::FunctionDay),
+        );
+        let totals = figures
+            .totals(week, SubjectKind::Function, None)
+            .into_iter();
+        signs.functions = totals
+            .map(|(subject, cell)| (subject.clone(), cell.worked))
+            .collect();
         signs
     }
 
@@ -92,10 +87,12 @@ impl WorkerLiveness {
     fn run_times(&self, task: &Task) -> Option<&Histogram> {
         let stages = self.stages.get(&task.queue);
         let stage = stages.and_then(|stages| stages.get(&task.current_state));
-        let (Some(functions), Some(name)) = (&self.functions, task.extras.function()) else {
+        let Some(name) = task.extras.function() else {
             return stage;
         };
-        let function = functions.get(&Subject::function(task.queue.clone(), name.into()))?;
+        let function = self
+            .functions
+            .get(&Subject::function(task.queue.clone(), name.into()))?;
         if stages.is_none_or(|stages| stages.len() == usize::from(stage.is_some())) {
             return Some(function);
         }

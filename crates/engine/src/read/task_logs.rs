@@ -104,10 +104,11 @@ pub fn writes(
 ) -> Result<Vec<RecordWrite>, StoreError> {
     let (namespace, mut writes) = (namespace(&task.queue), Vec::new());
     let position = |page: &LogPage| (page.number, end_of(page));
-    let mut stamp = LogPage::default();
-    if view.has(version::LOG_OWNERS) {
-        (stamp.uuid, stamp.ttl_s) = (Bytes::copy_from_slice(task.uuid.as_bytes()), ttl_s);
-    }
+    let stamp = LogPage {
+        uuid: Bytes::copy_from_slice(task.uuid.as_bytes()),
+        ttl_s,
+        ..LogPage::default()
+    };
     for page in split(text, &stamp) {
         let key = key(task, attempt, slot_of(&page));
         if load(view, &namespace, &key)?

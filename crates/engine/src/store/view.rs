@@ -202,12 +202,11 @@ pub trait View {
     }
 
     /// Claims skip tasks that expired at this steady time or earlier but have not been archived by a log entry yet.
-    /// Before cluster version 5, claims skip no tasks.
     fn expired_upto_ns(&self) -> i64 {
-        match self.has(version::CLAIMS_SKIP_EXPIRED) {
-            true => self.header().now.steady_ns,
-            false => i64::MIN,
+        if !self.has(version::CLAIMS_SKIP_EXPIRED) {
+            return i64::MIN;
         }
+        self.header().now.steady_ns
     }
 
     /// The live task that an index has at exactly this entry.
@@ -284,7 +283,7 @@ pub trait View {
     }
 
     /// The number of live tasks in this queue that are waiting for a worker, now or later. Excludes tasks blocked by
-    /// dependencies, and suspended tasks. Also excludes dead tasks, except in earlier cluster versions.
+    /// dependencies, suspended tasks and dead tasks.
     fn waiting(&self, queue: &str) -> u64 {
         let leaves_out_dead = self.has(version::EXACT_WAITING_COUNTS);
         let held_back = self.counts().blocked(queue) + self.counts().suspended(queue);

@@ -3,7 +3,7 @@
 //! The records are documents, named by their timestamp. Each kind has its own size limit, so that a flood of
 //! denials or signals can't evict an operator action. An operation that spans several calls is stored as one record.
 //!
-//! Since cluster version 5, an operator's command carries its audit record, which is written atomically with the
+//! An operator's command carries its audit record, which is written atomically with the
 //! command's changes, so the trail is exact after a crash. The end of the call only adds an error, or the final count
 //! of a call that has a single command.
 
@@ -124,7 +124,6 @@ pub(crate) fn step(view: &impl View, now: Now, audit: Audit) -> Step {
             }
             let mut record = record.clone();
             if !knows_acts {
-                // Older binaries would omit these fields, and all nodes must store the same state.
                 (record.act, record.began_ns) = (String::new(), 0);
             }
             time_ns = time_ns.saturating_add(1);

@@ -138,11 +138,11 @@ pub enum Outcome {
     Refused(Rejection),
     /// The cluster version after the command.
     Version(u32),
-    /// Submit: no task was created, because this task holds the unique key. Since cluster version 2.
+    /// Submit: no task was created, because this task holds the unique key.
     Held(TaskRow),
-    /// The record of a canceled run, or `None` if the run doesn't exist. Since cluster version 3.
+    /// The record of a canceled run, or `None` if the run doesn't exist. Only cluster version 3 returns it.
     Run(#[serde(with = "optional")] Option<Run>),
-    /// The result of canceling a run, since cluster version 4.
+    /// The result of canceling a run.
     CanceledRun {
         /// Whether the run has, or had, tasks in the command's queues.
         is_known: bool,

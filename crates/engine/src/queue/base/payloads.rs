@@ -33,10 +33,10 @@ impl PayloadBudget {
     }
 
     pub(crate) fn for_step(view: &impl View) -> Self {
-        match view.has(version::PAYLOAD_BUDGETS) {
-            true => Self::new(STEP_BYTES),
-            false => Self::UNLIMITED,
+        if !view.has(version::PAYLOAD_BUDGETS) {
+            return Self::UNLIMITED;
         }
+        Self::new(STEP_BYTES)
     }
 
     /// The budget of a read for one acquisition of the state's lock.

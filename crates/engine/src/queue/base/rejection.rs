@@ -7,7 +7,7 @@ use crate::store::rows::{Name, Task, group_key};
 
 fn describe_key_mismatch(key: &str, by: &str) -> String {
     match by {
-        // Released clients match "is no key: " and the ending " without any".
+        // The clients of 0.7.0 match "is no key: " and the ending " without any".
         "" => format!("{key:?} is no key: this limit was created without any"),
         _ => format!(
             "{key:?} is not a valid key for a limit by {by:?}; specify one value for each metadata key, separated by `/`"
@@ -38,7 +38,7 @@ pub enum Rejection {
         uuid: Uuid,
     },
     /// The uuid and the unique key of a submit belong to different tasks.
-    // Released clients match "is not the one with unique_key".
+    // The clients of 0.7.0 match "is not the one with unique_key".
     #[error(
         "the task with uuid {uuid} is not the one with unique_key {unique_key:?}, which is held by task {holder}"
     )]
@@ -57,7 +57,7 @@ pub enum Rejection {
         limit: u64,
     },
     /// The queue has reached its `max_waiting` setting.
-    // Released clients match "is full: max_waiting".
+    // The clients of 0.7.0 match "is full: max_waiting".
     #[error("queue {queue:?} is full: max_waiting is {max_waiting}")]
     QueueFull {
         /// The queue.
@@ -154,7 +154,7 @@ pub enum Rejection {
         field: Name,
     },
     /// The keys of a queue's limits, grouping and ordering are not prefixes of one another.
-    // Released clients match " crosses ".
+    // The clients of 0.7.0 match " crosses ".
     #[error(
         "{field}: in queue {queue:?}, {one:?} crosses {other:?}; the shorter list of keys must be a prefix of the longer one"
     )]
@@ -225,7 +225,7 @@ pub enum Rejection {
         reason: Name,
     },
     /// The task's group has reached the queue's `max_waiting_per_group`.
-    // Released clients match "is full: max_waiting".
+    // The clients of 0.7.0 match "is full: max_waiting".
     #[error("group {group:?} of queue {queue:?} is full: max_waiting_per_group is {max_waiting}")]
     GroupFull {
         /// The queue.
@@ -262,7 +262,7 @@ pub enum Rejection {
         reason: Name,
     },
     /// The call would exceed the queue's `max_bytes`.
-    // Released outbox relays give up on a row unless they find "is full: max_waiting".
+    // The outbox relays of 0.7.0 give up on a row unless they find "is full: max_waiting".
     #[error(
         "queue {queue:?} is full: max_waiting is not exceeded, but max_bytes is {max_bytes}; the queue holds {used} bytes, and the call adds {needed}"
     )]

@@ -33,7 +33,7 @@ pub(crate) fn begin_attempt(view: &impl View, claim: &Claim, before: &Task, extr
     }
 
     // Concurrency returns with the lease, but a rate limit or a quota is refunded only if the task certainly didn't start.
-    let spends_limit = match claim.confirms_late_tasks && view.has(version::UNCONFIRMED_KEYS) {
+    let spends_limit = match claim.confirms_late_tasks {
         true => consumption::applicable_limits(view, before).any(|(limit, _)| limit.kept.per_s > 0),
         false => is_limited || queue_limits::has_concurrency_limit(view, before),
     };
@@ -57,7 +57,7 @@ pub(crate) fn of(view: &impl View, target: Option<&Target>) -> Option<HandlerRep
 
 /// Applies the report in a heartbeat.
 pub(crate) fn record(view: &impl View, now: Now, task: &mut Task, report: HandlerReport) {
-    if report.is_stopping && view.has(version::CRASH_COUNTS) {
+    if report.is_stopping {
         task.extras
             .edit(|extras| extras.stopping_attempt = task.attempt);
     }

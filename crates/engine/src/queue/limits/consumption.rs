@@ -86,7 +86,6 @@ pub(crate) fn charge_attempt_end(
             };
             changes.extend(consume(view, limit, key, &charge)?);
         }
-        // Earlier versions compare the usage with the costs of the next attempt.
         let declared_by = match view.has(version::RESUMED_COSTS) {
             true => before,
             false => after,

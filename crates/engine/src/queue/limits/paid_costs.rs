@@ -4,6 +4,8 @@
 //! estimate, because the work may already have happened. The estimate is refunded when the task resumes, and so
 //! reserves the cost again. After the first report, only reported usage and failed attempts are charged.
 
+mod replay;
+
 use std::mem::take;
 use std::sync::Arc;
 
@@ -16,33 +18,26 @@ use crate::version;
 
 /// Records what a suspension charges. `task` must have the attempt's reported usage.
 pub(crate) fn set_aside(view: &impl View, task: &mut Task, totals: &mut StepTotals) {
+    if !view.has(version::RESUMED_COSTS) {
+        return replay::set_aside(view, task, totals);
+    }
     let Some(mut costs) = task.extras.costs.clone() else {
         return;
     };
-    let mut charged = task.extras.charged_costs.clone();
-    if view.has(version::RESUMED_COSTS) {
-        let charged = charged.get_or_insert_default();
-        let used = costs.used.keys();
-        let reported = used.filter(|unit| costs.most.contains_key(*unit));
-        charged.reported.extend(reported.cloned());
-        charged.estimated = costs.most.clone();
-        charged
-            .estimated
-            .retain(|unit, _| !charged.reported.contains(unit));
-        charged.at_ns = view.header().now.steady_ns;
-        costs.most.append(&mut totals.paid_costs);
-    } else {
-        // In version 5, the resumed task declares only the units that a concurrency limit counts.
-        for (unit, cost) in &mut costs.most {
-            if *cost > 0 && is_only_in_quotas(view, task, unit) {
-                totals.paid_costs.insert(unit.clone(), take(cost));
-            }
-        }
-    }
+    let mut charged = task.extras.charged_costs.clone().unwrap_or_default();
+    let used = costs.used.keys();
+    let reported = used.filter(|unit| costs.most.contains_key(*unit));
+    charged.reported.extend(reported.cloned());
+    charged.estimated = costs.most.clone();
+    charged
+        .estimated
+        .retain(|unit, _| !charged.reported.contains(unit));
+    charged.at_ns = view.header().now.steady_ns;
+    costs.most.append(&mut totals.paid_costs);
 
     task.extras = task.extras.with(|extras| {
         extras.costs = Some(costs);
-        extras.charged_costs = charged;
+        extras.charged_costs = Some(charged);
     });
 }
 
@@ -55,12 +50,6 @@ pub(crate) fn settle(task: &mut Task) {
             }
         }
     });
-}
-
-fn is_only_in_quotas(view: &impl View, task: &Task, unit: &str) -> bool {
-    let limits = applicable_limits(view, task).map(|(limit, _)| limit);
-    let mut limits = limits.filter(|limit| limit.kept.unit == unit).peekable();
-    limits.peek().is_some() && limits.all(|limit| limit.charges_on_end())
 }
 
 fn is_refund_due(task: &Task) -> bool {

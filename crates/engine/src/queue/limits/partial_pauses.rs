@@ -6,29 +6,22 @@ use super::pause_limit;
 use crate::now::Now;
 use crate::proto::durable::{PartialPause, QueueSettings, SetQueue};
 use crate::queue::Rejection;
-use crate::store::View;
-use crate::version;
 
 /// The maximum number of a queue's paused functions, and of its paused states.
 const MAX_PER_QUEUE: usize = 100;
 
 pub(super) fn apply(
-    view: &impl View,
     now: Now,
     settings: &mut QueueSettings,
     set: &SetQueue,
 ) -> Result<(), Rejection> {
-    if let Some(it) = &set.pause_function
-        && view.has(version::FUNCTION_PAUSES)
-    {
+    if let Some(it) = &set.pause_function {
         let pauses = &mut settings.paused_functions;
         let pause = it.is_paused.then_some((it.pause_s, &*it.reason));
         replace(pauses, &it.function, pause, now);
         check_count(pauses, "functions")?;
     }
-    if let Some(it) = &set.pause_state
-        && view.has(version::STATE_PAUSES)
-    {
+    if let Some(it) = &set.pause_state {
         let pauses = &mut settings.paused_states;
         let pause = it.is_paused.then_some((it.pause_s, &*it.reason));
         replace(pauses, &it.state, pause, now);

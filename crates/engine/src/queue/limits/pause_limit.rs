@@ -11,12 +11,11 @@ use crate::store::keyed_limits::{Limit, NS_PER_S};
 use crate::store::reserved::LIMITS;
 use crate::store::rows::{Task, group_key};
 use crate::store::{Change, StoreError, View, limit_capacity};
-use crate::version;
 
 pub(crate) fn step(view: &impl View, now: Now, asked: PauseLimit) -> Result<Step, StoreError> {
     let limit = view.controls().limits().get(&asked.name).cloned();
     let Some(limit) = limit.filter(|limit| {
-        limit.kept.number == asked.checked_number && is_within(view, limit, &asked.checked_queues)
+        limit.kept.number == asked.checked_number && is_within(limit, &asked.checked_queues)
     }) else {
         return Ok((Outcome::Limit { is_known: false }, Vec::new()));
     };
@@ -24,8 +23,7 @@ pub(crate) fn step(view: &impl View, now: Now, asked: PauseLimit) -> Result<Step
     let changes = match asked.key.as_str() {
         "" => {
             // A worker's pause of a limit without keys is stored under the empty key.
-            let all_keys =
-                asked.all_keys || limit.depth() == 0 || !view.has(version::SEPARATE_KEY_PAUSES);
+            let all_keys = asked.all_keys || limit.depth() == 0;
             let resumes_keys = all_keys && pause.is_none() && limit.kept.pauses_keys;
             let kept = durable::Limit {
                 resumed: limit.kept.resumed + u64::from(resumes_keys),

@@ -247,13 +247,12 @@ pub(crate) fn counts_as_waiting(view: &impl View, task: &Task) -> bool {
     }
 }
 
-/// Whether a task that ends in the same step frees a `max_waiting` slot. Earlier cluster versions also assumed this of
-/// blocked joins.
+/// Whether a task that ends in the same step frees a `max_waiting` slot.
 fn frees_waiting_slot(view: &impl View, ending: &Task) -> bool {
-    match view.has(version::EXACT_WAITING_COUNTS) {
-        true => counts_as_waiting(view, ending),
-        false => !ending.is_in_flight(),
+    if !view.has(version::EXACT_WAITING_COUNTS) {
+        return !ending.is_in_flight();
     }
+    counts_as_waiting(view, ending)
 }
 
 /// Counts the tasks that a full queue rejected.

@@ -12,7 +12,6 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::proto::durable::{Claim, Turn};
 use crate::store::rows::{Task, VirtualClock};
 use crate::store::{Change, StoreError, View};
-use crate::version;
 
 /// The length of a round.
 const ROUND: u64 = 1 << 40;
@@ -29,12 +28,8 @@ pub(crate) struct QueueWeights<'a> {
 
 impl<'a> QueueWeights<'a> {
     /// Returns `None` for an unweighted claim.
-    pub fn of(
-        view: &impl View,
-        claim: &Claim,
-        queues: impl Iterator<Item = &'a str>,
-    ) -> Option<Self> {
-        if claim.strict_order && view.has(version::STRICT_ORDER) {
+    pub fn of(claim: &Claim, queues: impl Iterator<Item = &'a str>) -> Option<Self> {
+        if claim.strict_order {
             let mut ranked = BTreeMap::new();
             for (offset, queue) in (0..).zip(queues) {
                 ranked.entry(queue).or_insert((1, offset));
@@ -44,7 +39,7 @@ impl<'a> QueueWeights<'a> {
                 clock: None,
             });
         }
-        if claim.queue_weights.is_empty() || !view.has(version::QUEUE_WEIGHTS) {
+        if claim.queue_weights.is_empty() {
             return None;
         }
         let mut queues: BTreeMap<_, _> = queues.map(|queue| (queue, (1, 0))).collect();

@@ -31,8 +31,7 @@ pub fn of(view: &(impl View + ?Sized), queue: &str) -> Option<RateLimit> {
 pub fn can_set(view: &(impl View + ?Sized), queue: &str) -> bool {
     let limits = view.controls().limits();
     let is_free = limits.get(&format!("{queue}{NAME_SUFFIX}")).is_none();
-    view.has(version::QUEUE_RATE_LIMITS)
-        && (find(view, queue).is_some() || is_free && set_limit::can_add(limits, queue))
+    find(view, queue).is_some() || is_free && set_limit::can_add(limits, queue)
 }
 
 /// Returns the rate limit that a command sets, and makes it replace `max_claims_per_s`.
@@ -48,7 +47,7 @@ pub(super) fn take_request(
         set.max_claims_per_s.get_or_insert(0);
         return set.rate_limit.take();
     }
-    // `--rate-limit N/s` sets both, and released clients know only `max_claims_per_s` to raise or remove it.
+    // `--rate-limit N/s` sets both, and some clients know only `max_claims_per_s` to raise or remove it.
     let amount = before.max_claims_per_s;
     let is_replaced = set.max_claims_per_s.is_some_and(|new| new != amount)
         && of(view, &set.queue) == Some(RateLimit { amount, per_s: 1 });

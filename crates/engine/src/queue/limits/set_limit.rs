@@ -33,7 +33,7 @@ pub(crate) fn step(view: &impl View, set: SetLimit) -> Result<Step, StoreError> 
     if !is_checked
         || known
             .as_ref()
-            .is_some_and(|known| !is_within(view, known, &set.checked_queues))
+            .is_some_and(|known| !is_within(known, &set.checked_queues))
     {
         return done(false, Vec::new());
     }
@@ -70,10 +70,9 @@ pub(crate) fn step(view: &impl View, set: SetLimit) -> Result<Step, StoreError> 
 }
 
 /// Whether a limit still covers only queues for which the caller was authorized. An empty list means all queues.
-pub(super) fn is_within(view: &impl View, limit: &Limit, authorized: &[String]) -> bool {
+pub(super) fn is_within(limit: &Limit, authorized: &[String]) -> bool {
     let queues = &limit.kept.queues;
     authorized.is_empty()
-        || !view.has(version::LIMIT_QUEUE_CHANGES)
         || (!queues.is_empty() && queues.iter().all(|queue| authorized.contains(queue)))
 }
 
@@ -126,7 +125,7 @@ fn update_limit(
         }
         after.queues = queues;
     }
-    set_capacity(view, &mut after, set)?;
+    set_capacity(&mut after, set)?;
     Ok((known.name.clone(), after))
 }
 
@@ -136,16 +135,9 @@ fn sorted_queues(set: &SetLimit) -> Vec<String> {
 }
 
 /// Applies the amounts, and the options that determine when they are available.
-fn set_capacity(
-    view: &impl View,
-    limit: &mut durable::Limit,
-    set: SetLimit,
-) -> Result<(), Rejection> {
+fn set_capacity(limit: &mut durable::Limit, set: SetLimit) -> Result<(), Rejection> {
     limit.amount = set.amount.unwrap_or(limit.amount);
     set_amounts(&mut limit.amounts, set.amounts);
-    if !view.has(version::LIMIT_OPTIONS) {
-        return Ok(());
-    }
     set_amounts(&mut limit.tiers, set.tiers);
     if limit.tiers.len() > MAX_TIERS {
         return Err(too_many("tiers per limit", MAX_TIERS));
@@ -213,7 +205,7 @@ fn create_limit(view: &impl View, set: SetLimit) -> Result<(Name, durable::Limit
         per_s: set.per_s,
         ..durable::Limit::default()
     };
-    set_capacity(view, &mut after, set)?;
+    set_capacity(&mut after, set)?;
     for queue in affected_queues(controls, &after.queues) {
         check_added_queue(controls, &queue, &after.by)?;
     }

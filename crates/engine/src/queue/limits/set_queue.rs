@@ -1,7 +1,5 @@
 //! Set queue: changes a queue's settings.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use corndogs_protocol::queue_settings::SCALARS;
 use prost::Message;
@@ -34,10 +32,10 @@ pub(crate) fn step(view: &impl View, now: Now, mut set: SetQueue) -> Result<Step
     let before = before.cloned().unwrap_or_default();
     let rate = rate_limit::take_request(view, &before, &mut set);
     let mut after = before.clone();
-    if let Err(rejection) = partial_pauses::apply(view, now, &mut after, &set) {
+    if let Err(rejection) = partial_pauses::apply(now, &mut after, &set) {
         return Ok(reject(rejection));
     }
-    let after = merge_settings(after, now, strip_unsupported_fields(view, set));
+    let after = merge_settings(after, now, set);
     let after = match check_grouping(view, &queue, &before, after) {
         Ok(after) => after,
         Err(refusal) => return Ok(reject(refusal)),
@@ -64,35 +62,7 @@ fn check_grouping(
     before: &QueueSettings,
     mut after: QueueSettings,
 ) -> Result<QueueSettings, Rejection> {
-    let groups_by_limits = view.has(version::LIMITS);
-    if groups_by_limits {
-        let is_ours = after.order_by != before.order_by;
-        let field = if is_ours { "order_by" } else { "group_by" };
-        check_settings(view, queue, &after, field)?;
-        if after.is_fair && after.group_by.is_empty() {
-            if !before.is_fair {
-                return Err(Rejection::NoGroups {
-                    queue: queue.into(),
-                });
-            }
-            after.is_fair = false;
-        }
-        if after.max_waiting_per_group > 0 && after.group_by.is_empty() {
-            if before.max_waiting_per_group != after.max_waiting_per_group {
-                return Err(Rejection::Requires {
-                    field: "max_waiting_per_group".into(),
-                    required: "group_by".into(),
-                });
-            }
-            after.max_waiting_per_group = 0;
-        }
-        if after.weights.len() > MAX_WEIGHTS {
-            return Err(Rejection::TooManyLimits {
-                what: "weights per queue".into(),
-                limit: MAX_WEIGHTS as u64,
-            });
-        }
-    }
+    check_groups(view, queue, before, &mut after)?;
     let limits_groups = before.max_in_flight_per_group == 0
         && after.max_in_flight_per_group > 0
         && !after.group_by.is_empty()
@@ -103,6 +73,45 @@ fn check_grouping(
         after.regrouping = has_tasks.then(Regrouping::default);
     }
     Ok(after)
+}
+
+/// Rejects new settings that need groups which the queue lacks, and resets the existing ones.
+fn check_groups(
+    view: &impl View,
+    queue: &str,
+    before: &QueueSettings,
+    after: &mut QueueSettings,
+) -> Result<(), Rejection> {
+    if !view.has(version::LIMITS) {
+        return Ok(());
+    }
+    let is_ours = after.order_by != before.order_by;
+    let field = if is_ours { "order_by" } else { "group_by" };
+    check_settings(view, queue, after, field)?;
+    if after.is_fair && after.group_by.is_empty() {
+        if !before.is_fair {
+            return Err(Rejection::NoGroups {
+                queue: queue.into(),
+            });
+        }
+        after.is_fair = false;
+    }
+    if after.max_waiting_per_group > 0 && after.group_by.is_empty() {
+        if before.max_waiting_per_group != after.max_waiting_per_group {
+            return Err(Rejection::Requires {
+                field: "max_waiting_per_group".into(),
+                required: "group_by".into(),
+            });
+        }
+        after.max_waiting_per_group = 0;
+    }
+    if after.weights.len() > MAX_WEIGHTS {
+        return Err(Rejection::TooManyLimits {
+            what: "weights per queue".into(),
+            limit: MAX_WEIGHTS as u64,
+        });
+    }
+    Ok(())
 }
 
 /// Starts regrouping in queues that are grouped by `run`: from this cluster version on, a task's group falls back to
@@ -184,26 +193,6 @@ fn document_change(
 ) -> Option<Change> {
     let is_news = view.documents().get(kind, queue) != after.as_ref();
     is_news.then(|| document::replace(view, kind, queue, after))
-}
-
-/// Removes the fields that other nodes may not support yet.
-fn strip_unsupported_fields(view: &impl View, mut set: SetQueue) -> SetQueue {
-    for setting in SCALARS.iter().filter(|setting| !view.has(setting.gate)) {
-        setting.command.set(&mut set, None);
-    }
-    if !view.has(version::LIMITS) {
-        set = SetQueue {
-            pause_s: 0,
-            pause_reason: None,
-            weights: BTreeMap::new(),
-            order_by: None,
-            ..set
-        };
-    }
-    if !view.has(version::RETRY_DEFAULTS) {
-        set.default_backoff = None;
-    }
-    set
 }
 
 fn merge_settings(mut settings: QueueSettings, now: Now, set: SetQueue) -> QueueSettings {

@@ -61,7 +61,7 @@ pub(crate) fn promote_due(
 }
 
 /// Returns whether a task is delayed, and until when, after a client has moved it to `state`. Moving a task to `dead`
-/// clears its delay; earlier cluster versions kept it.
+/// clears its delay.
 pub(crate) fn delay_after_move(view: &impl View, before: &Task, state: &str) -> (bool, i64) {
     let dies = before.delay_reason().is_some() && *state == *DEAD && *before.current_state != *DEAD;
     match dies && view.has(version::DEAD_TASKS_LOSE_DELAYS) {

@@ -48,7 +48,7 @@ pub(crate) fn step(view: &impl View, now: Now, purge: &PurgeDead) -> Result<Step
             TransitionKind::Canceled,
             interned_names::canceled(),
         );
-        let after = Arc::new(transition::with_operator(view, after, OPERATOR));
+        let after = Arc::new(transition::with_operator(after, OPERATOR));
         Some(Change::Cancel { before, after })
     })
 }

@@ -40,7 +40,7 @@ pub(crate) fn cancel(
         if !state.is_requested
             && let Some(after) = to_canceling(view, &before)
         {
-            let after = Arc::new(transition::with_operator(view, after, options.operator));
+            let after = Arc::new(transition::with_operator(after, options.operator));
             return Some(Change::Amend { before, after });
         }
     }
@@ -63,7 +63,7 @@ pub(crate) fn cancel(
             .extras
             .with(|extras| extras.cancellation.is_forced = true);
     }
-    let after = Arc::new(transition::with_operator(view, after, options.operator));
+    let after = Arc::new(transition::with_operator(after, options.operator));
     Some(Change::Cancel { before, after })
 }
 

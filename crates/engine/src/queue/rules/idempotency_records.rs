@@ -1,6 +1,6 @@
 //! Idempotency keys: the first response to a command is stored, and retries of the same request receive it again.
 //!
-//! Since cluster version 2, keys are scoped to the caller. Keys stored before that apply to all callers until they
+//! Keys are scoped to the caller. Those that cluster version 1 stored apply to all callers until they
 //! expire.
 //!
 //! Idempotency records are part of the replicated state. A record is written in the same step as the command's effect,
@@ -19,10 +19,10 @@ use crate::version;
 
 /// Returns the row key of a request's idempotency record.
 pub fn record_key(view: &(impl View + ?Sized), key: &RequestKey) -> Name {
-    match has_global_keys(view) {
-        true => ExpiringKey::GlobalResponse(&key.key).name(),
-        false => ExpiringKey::Response(&key.caller, &key.key).name(),
+    if has_global_keys(view) {
+        return ExpiringKey::GlobalResponse(&key.key).name();
     }
+    ExpiringKey::Response(&key.caller, &key.key).name()
 }
 
 fn has_global_keys(view: &(impl View + ?Sized)) -> bool {

@@ -6,8 +6,7 @@ use crate::store::View;
 use crate::store::rows::{DEAD, Name, Task};
 use crate::version;
 
-/// Whether a submit creates a task that is already dead. Dead tasks don't count towards `max_waiting`; in earlier
-/// cluster versions they did.
+/// Whether a submit creates a task that is already dead. Dead tasks don't count towards `max_waiting`.
 pub(crate) fn starts_dead(view: &impl View, now: Now, submit: &Submit) -> bool {
     let is_dead = *submit.current_state == *DEAD && submit.not_before_ns <= now.wall_ns;
     is_dead && view.has(version::EXACT_WAITING_COUNTS)

@@ -1,11 +1,13 @@
 //! Builds the row of a task that is requeued.
 
+mod replay;
+
 use super::{return_state, stage, transition};
 use crate::now::Now;
 use crate::proto::durable;
 use crate::queue::base::interned_names;
 use crate::store::View;
-use crate::store::rows::{CachedHash, LostLeases, Name, Task, TaskCondition, TransitionKind};
+use crate::store::rows::{CachedHash, LostLeases, Task, TaskCondition, TransitionKind};
 use crate::version;
 
 /// The requeued row: claimable now, without a lease, and with no failures.
@@ -35,7 +37,7 @@ pub(crate) fn to_requeued(
             before.current_state.clone(),
             before.auto_target_state.clone(),
         ),
-        "" if !view.has(version::RETURN_STATES) => states_before_claim(before)?,
+        "" if !view.has(version::RETURN_STATES) => replay::states_before_claim(before)?,
         "" if before.is_dead() => return_state::expected(view, before)?,
         "" if before.is_in_flight() => (
             return_state::after_timeout(view, before),
@@ -73,22 +75,4 @@ pub(crate) fn to_requeued(
     return_state::keep(view, before, &mut after);
     stage::record_death(view, before, &mut after);
     Some(after)
-}
-
-/// Returns the state and auto target state that a dead or in-flight task had when it was claimed, or `None` if there is
-/// no state to return to. Only cluster versions before 9 use this.
-fn states_before_claim(before: &Task) -> Option<(Name, Name)> {
-    let dead = interned_names::dead();
-    let back = before.auto_target_state.clone();
-    if before.current_state != dead {
-        let is_held = before.is_in_flight();
-        return is_held.then(|| (back, before.current_state.clone()));
-    }
-    // A task that was claimed from `dead` for inspection was in the state `back` meanwhile, but didn't die there.
-    let mut left = before.history.newest_first().map(|one| &one.from);
-    let died_in = match left.find(|from| **from != dead && **from != back) {
-        Some(died_in) => died_in.clone(),
-        None => Name::from(format!("{back}-working")),
-    };
-    (back != dead).then_some((back, died_in))
 }

@@ -1,6 +1,6 @@
 //! The encoding of an outcome in an idempotency record.
 //!
-//! From cluster version 6, large payloads are not copied into it. One that came with the request is omitted, because a
+//! Large payloads are not copied into it. One that came with the request is omitted, because a
 //! retry sends it again. Any other is shared with its task, and outlives the task if the record does.
 
 use std::collections::BTreeMap;

@@ -1,8 +1,6 @@
 //! Appends transitions to a task's history.
 
-use crate::store::View;
 use crate::store::rows::{History, Name, Task, Transition, TransitionKind};
-use crate::version;
 
 /// The maximum number of operator entries that a task keeps.
 const MAX_OPERATORS: usize = 20;
@@ -35,8 +33,8 @@ pub(crate) fn append_claim(before: &Task, now_ns: i64, worker: &Name, attempt: i
 }
 
 /// Attributes the task's newest transition to `operator`, unless that is empty.
-pub(crate) fn with_operator(view: &impl View, mut task: Task, operator: &str) -> Task {
-    if operator.is_empty() || !view.has(version::OPERATOR_HISTORY) {
+pub(crate) fn with_operator(mut task: Task, operator: &str) -> Task {
+    if operator.is_empty() {
         return task;
     }
     let number = task.history.retained() + task.history.dropped();

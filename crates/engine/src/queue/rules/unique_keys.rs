@@ -4,13 +4,13 @@
 //! the holder is in flight, the newer task is still created, but is delayed until the holder has ended. The latest
 //! submit therefore runs last, and at most one task per key is claimable or in flight.
 //!
-//! Since cluster version 4, a task is not retried while a newer one waits behind it: its first failure cancels it.
+//! A task is not retried while a newer one waits behind it: its first failure cancels it.
 //!
-//! Since cluster version 8, a submit never replaces the payload of another function's task: it cancels that task.
+//! A submit never replaces the payload of another function's task: it cancels that task.
 //!
-//! Since cluster version 9, no submit merges into a canceled task that is still compensating: it waits behind that task.
+//! No submit merges into a canceled task that is still compensating: it waits behind that task.
 //!
-//! Since cluster version 2, a dead task doesn't block its key: the next submit with that key takes it over. If the dead
+//! A dead task doesn't block its key: the next submit with that key takes it over. If the dead
 //! task is requeued, it reclaims its key, or stays dead if another task holds the key by then.
 
 use std::collections::BTreeMap;
@@ -117,7 +117,7 @@ pub(crate) fn decide(
 ) -> Result<HolderDecision, StoreError> {
     let keeps = submit.unique_mode() == UniqueMode::Keep;
     let is_canceled = is_canceled(view, &holder);
-    if keeps && !is_canceled || !view.has(version::UNIQUE_MODES) {
+    if keeps && !is_canceled {
         return Ok(HolderDecision::Keeps(holder));
     }
     let stays = |task: &Arc<Task>| ending.is_none_or(|ending| ending.uuid != task.uuid);
@@ -231,13 +231,12 @@ pub(crate) fn waits_for(task: &Task, ahead: Uuid) -> bool {
 }
 
 /// Converts the costs of a submit to the form stored in the task's row.
-pub(crate) fn to_costs(view: &impl View, most: BTreeMap<String, u64>) -> Option<Box<Costs>> {
-    let counts = !most.is_empty() && view.has(version::LIMITS);
+pub(crate) fn to_costs(most: BTreeMap<String, u64>) -> Option<Box<Costs>> {
     let used = BTreeMap::new();
-    counts.then(|| Box::new(Costs { most, used }))
+    (!most.is_empty()).then(|| Box::new(Costs { most, used }))
 }
 
-/// Replaces a waiting task's payload, and also its delay if the submit requests that. Since cluster version 4, failures
+/// Replaces a waiting task's payload, and also its delay if the submit requests that. Failures
 /// with the previous payload no longer count and no longer delay the task.
 pub(crate) fn replace_payload(
     view: &impl View,
@@ -272,7 +271,7 @@ pub(crate) fn replace_payload(
     if view.has(version::ALIASED_KEYS) {
         after = with_function_of(view, after, &submit);
     }
-    let costs = to_costs(view, submit.costs);
+    let costs = to_costs(submit.costs);
     if costs != after.extras.costs {
         after.extras = after.extras.with(|extras| extras.costs = costs);
     }

@@ -209,7 +209,7 @@ pub(crate) fn record_uncaught(
     task: Task,
     name: &str,
 ) -> Result<(Task, Vec<Change>), StoreError> {
-    if name.is_empty() || task.extras.steps.is_none() || !view.has(version::STEP_RECOVERY) {
+    if name.is_empty() || task.extras.steps.is_none() {
         return Ok((task, Vec::new()));
     }
     let mut editor = StepEditor::new(view, Arc::new(task));

@@ -68,7 +68,7 @@ pub(crate) fn step(
             return Ok(());
         }
         found.matched += 1;
-        if task.is_in_flight() && matches!(act, Act::Change(change) if relocates(view, change)) {
+        if task.is_in_flight() && matches!(act, Act::Change(change) if relocates(change)) {
             found.skip(SkipReason::Running);
         } else if is_included {
             match plan_change(view, now, (&bulk, &filter), act, task, found)? {
@@ -321,14 +321,14 @@ fn plan_change(
         (after, deleted) = dropped.apply(view, after, &mut found.operations)?;
         found.notes.extend(deleted);
     }
-    let after = transition::with_operator(view, after, &bulk.operator);
+    let after = transition::with_operator(after, &bulk.operator);
     let (before, after) = (before.clone(), Arc::new(after));
     Ok(Ok(Some(Change::Amend { before, after })))
 }
 
 /// Whether an update sets a due time or a queue.
-fn relocates(view: &impl View, change: &durable::Change) -> bool {
-    (change.due_ns.is_some() || !change.new_queue.is_empty()) && view.has(version::TASK_MOVES)
+fn relocates(change: &durable::Change) -> bool {
+    change.due_ns.is_some() || !change.new_queue.is_empty()
 }
 
 /// Applies an update's due time and queue to a task that has its other changes.
@@ -339,7 +339,7 @@ fn relocate(
     mut task: Task,
     found: &mut Matches,
 ) -> Result<Result<Task, SkipReason>, StoreError> {
-    if !relocates(view, change) {
+    if !relocates(change) {
         return Ok(Ok(task));
     }
     if let Some(due_ns) = change.due_ns

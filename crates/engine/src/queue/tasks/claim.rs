@@ -90,7 +90,7 @@ fn select(view: &impl View, now: Now, claim: &Claim) -> Result<Selection, StoreE
     for queue in requested_queues(claim) {
         candidates.extend(candidate_in(view, now, claim, queue)?);
     }
-    let weights = QueueWeights::of(view, claim, requested_queues(claim));
+    let weights = QueueWeights::of(claim, requested_queues(claim));
     fair_queues::select(view, now, candidates, weights.as_ref())
 }
 

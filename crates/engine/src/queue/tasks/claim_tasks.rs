@@ -26,7 +26,7 @@ pub(crate) fn apply(
     };
     let max_tasks = usize::try_from(batch.max_tasks).unwrap_or(usize::MAX);
     let mut next = Candidates::new(store, now, claim)?;
-    let weights = QueueWeights::of(store, claim, claim::requested_queues(claim));
+    let weights = QueueWeights::of(claim, claim::requested_queues(claim));
     let mut rows = Vec::new();
     let (mut bytes, mut skipped) = (0, 0);
     let version = store.header().version;

@@ -76,7 +76,7 @@ pub(crate) fn decide(
         Some(TaskRow::Live(next)) if is_new => Some(next.clone()),
         _ => None,
     };
-    // A lone payload replacement is recorded before the completion, as in earlier cluster versions.
+    // A lone payload replacement is recorded before the completion, and old logs depend on that order.
     let first = usize::from(matches!(changes[..], [Change::Replace { .. }]));
     let next_task = match next {
         // The next task's request is the one that created the completed task: return that task as this step leaves it.
@@ -109,13 +109,9 @@ fn archive(
     };
     let mut after = to_archived(view, now, before, kind, state);
     reports::end_attempt(&mut after, complete.target.as_ref());
-    if view.has(version::LIMITS) {
-        after.extras =
-            consumption::with_used_costs(&after.extras, std::mem::take(&mut complete.used));
-    }
-    let is_told = !complete.unless_held || !before.is_in_flight();
-    if is_told && view.has(version::COMPLETION_OPERATORS) {
-        after = transition::with_operator(view, after, &complete.operator);
+    after.extras = consumption::with_used_costs(&after.extras, std::mem::take(&mut complete.used));
+    if !complete.unless_held || !before.is_in_flight() {
+        after = transition::with_operator(after, &complete.operator);
     }
     let changes = match after.extras.steps.is_some() && view.has(version::STEP_RECOVERY) {
         true => handover::pass_on(view, &mut after, complete.read_signals.as_ref(), heir)?,

@@ -24,7 +24,8 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
         return Ok((Outcome::Task(None), Vec::new()));
     }
     let is_unidentified = extend.target.iter().all(|target| target.attempt == 0);
-    if !is_unidentified && !before.is_in_flight() && view.has(version::LEASE_FENCING) {
+    let names_attempt = extend.target.iter().any(|target| target.attempt > 0);
+    if names_attempt && !before.is_in_flight() && view.has(version::LEASE_FENCING) {
         return Ok(reject(Rejection::lease_ended(&before)));
     }
     if is_unidentified
@@ -35,7 +36,7 @@ pub(crate) fn step(view: &impl View, now: Now, extend: Extend) -> Result<Step, S
         let (uuid, state) = (before.uuid, before.auto_target_state.clone());
         return Ok(reject(Rejection::LateCheckpoint { uuid, state }));
     }
-    let is_heartbeat = !extend.only_handler || !view.has(version::HANDLER_REPORTS);
+    let is_heartbeat = !extend.only_handler;
     let mut after = match is_heartbeat {
         true => to_extended(view, now, extend, &before),
         false => Task::clone(&before),
@@ -70,7 +71,6 @@ fn to_extended(view: &impl View, now: Now, extend: Extend, before: &Task) -> Tas
     let runs = before.is_in_flight()
         || before.timeout_s > 0
         || starts_expiry(view, before) && !is_late(view, &extend, before);
-    let knows_progress = view.has(version::PROGRESS);
     Task {
         timeout_s: match extend.timeout_s {
             0 => before.timeout_s,
@@ -79,7 +79,7 @@ fn to_extended(view: &impl View, now: Now, extend: Extend, before: &Task) -> Tas
         },
         update_time_ns: now.wall_ns,
         timed_from: before.timeout_start(now),
-        extras: match extend.progress.filter(|_| knows_progress) {
+        extras: match extend.progress {
             Some(said) => before.extras.with(|extras| {
                 let previous = extras.progress.replace(to_progress(said));
                 if previous != extras.progress && view.has(version::ACTIVITY_DETAILS) {

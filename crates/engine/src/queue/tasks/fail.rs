@@ -18,9 +18,8 @@ use crate::queue::rules::transition;
 use crate::queue::steps::failures;
 use crate::queue::{Outcome, TaskRow};
 use crate::store::keyed_limits::NS_PER_S;
-use crate::store::rows::{ErrorDetails, Task, TransitionKind};
+use crate::store::rows::{ErrorDetails, TransitionKind};
 use crate::store::{Change, StoreError, View};
-use crate::version;
 
 pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, StoreError> {
     let before = match find_unsuspended(view, fail.target.as_ref())? {
@@ -34,14 +33,14 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
         }
         Lookup::Refused(refusal) => return Ok(reject(refusal)),
     };
-    let is_tried = !fail.not_tried || !view.has(version::UNTRIED_FAILURES);
     let retry = match fail.retry_after_s {
         seconds if seconds < 0 => Retry::Never,
-        seconds if !is_tried => Retry::Untried(seconds),
+        seconds if fail.not_tried => Retry::Untried(seconds),
         0 => Retry::ByBackoff,
         seconds => Retry::AfterSeconds(seconds),
     };
-    let policy = retry_policy(view, &before, &fail);
+    let backoff = fail.fallback_backoff.map(Into::into);
+    let policy = RetryPolicy::with_fallback(&before, backoff, fail.fallback_max_attempts);
     let after = match fail.retry_at_ns {
         0 => to_released_by(view, now, &before, TransitionKind::Failed, &retry, &policy),
         due_ns => to_requested_retry(view, now, &before, due_ns),
@@ -53,31 +52,28 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
     if !before.is_reserved() {
         reports::end_attempt(&mut after, fail.target.as_ref());
     }
-    if let Some(details) = fail.error_details
-        && view.has(version::FAILURE_CAUSES)
-    {
+    if let Some(details) = fail.error_details {
         let details = Some(to_stored(&details));
         after.extras = after.extras.with(|extras| extras.error_details = details);
     }
-    let (mut used, mut changes) = (fail.used, Vec::new());
-    if view.has(version::LIMITS) {
-        if fail.not_tried {
-            used = zero_usage(&before).chain(used).collect();
-        }
-        after.extras = consumption::with_used_costs(&after.extras, used);
-        let pause_s = match fail.retry_after_s {
-            0 if view.has(version::RETRY_FALLBACKS) && fail.fallback_backoff.is_some() => {
-                let delay_ns = policy.delay_ns(&before, &retry, after.extras.failures);
-                (delay_ns.unwrap_or(0) / NS_PER_S).max(1)
-            }
-            seconds => seconds,
-        };
-        let limits = &fail.pause_limits;
-        changes = pause_limit::pause_for_task(view, now, &before, limits, pause_s, &fail.message)?;
+    let mut used = fail.used;
+    if fail.not_tried {
+        used = zero_usage(&before).chain(used).collect();
     }
+    after.extras = consumption::with_used_costs(&after.extras, used);
+    let pause_s = match fail.retry_after_s {
+        0 if fail.fallback_backoff.is_some() => {
+            let delay_ns = policy.delay_ns(&before, &retry, after.extras.failures);
+            (delay_ns.unwrap_or(0) / NS_PER_S).max(1)
+        }
+        seconds => seconds,
+    };
+    let limits = &fail.pause_limits;
+    let mut changes =
+        pause_limit::pause_for_task(view, now, &before, limits, pause_s, &fail.message)?;
     let (after, steps) = failures::record_uncaught(view, after, &fail.failed_step)?;
     changes.extend(steps);
-    let after = Arc::new(transition::with_operator(view, after, &fail.operator));
+    let after = Arc::new(transition::with_operator(after, &fail.operator));
     let outcome = Outcome::Task(Some(TaskRow::Live(after.clone())));
     // Recorded after the pauses, because ending the attempt charges the same limits.
     changes.push(Change::Fail { before, after });
@@ -90,15 +86,4 @@ fn to_stored(details: &durable::ErrorDetails) -> Box<ErrorDetails> {
         location: details.location.as_str().into(),
         stack_trace: details.stack_trace.as_str().into(),
     })
-}
-
-fn retry_policy(view: &impl View, task: &Task, fail: &Fail) -> RetryPolicy {
-    match view.has(version::RETRY_FALLBACKS) {
-        true => RetryPolicy::with_fallback(
-            task,
-            fail.fallback_backoff.map(Into::into),
-            fail.fallback_max_attempts,
-        ),
-        false => RetryPolicy::of(task),
-    }
 }

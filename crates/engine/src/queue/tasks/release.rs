@@ -16,7 +16,6 @@ use crate::queue::rules::unstarted_leases::to_unstarted;
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
-use crate::version;
 
 pub(crate) fn step(view: &impl View, now: Now, release: Release) -> Result<Step, StoreError> {
     let before = match find_unsuspended(view, release.target.as_ref())? {
@@ -53,7 +52,7 @@ pub(crate) fn step(view: &impl View, now: Now, release: Release) -> Result<Step,
 fn to_waiting(view: &impl View, now: Now, before: &Task, release: &Release) -> Task {
     if !release.has_begun {
         let mut after = to_unstarted(view, now, before);
-        if release.is_undelivered && view.has(version::RETURN_STATES) {
+        if release.is_undelivered {
             after.current_state = before.waited_in(view.header().version).clone();
         }
         return after;

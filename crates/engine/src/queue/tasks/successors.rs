@@ -10,7 +10,6 @@ use crate::queue::steps::handover;
 use crate::queue::{Rejection, TaskRow};
 use crate::store::rows::Task;
 use crate::store::{Change, StoreError, View};
-use crate::version;
 
 /// The tasks that a completion submits.
 #[derive(Default)]
@@ -36,9 +35,6 @@ pub(super) fn plan_successors(
     ending: &Task,
 ) -> Result<Result<PlannedSuccessors, Rejection>, StoreError> {
     let mut submits = std::mem::take(&mut complete.further_tasks);
-    if !view.has(version::FURTHER_TASKS) {
-        submits.clear();
-    }
     if let (Some(parent), Some(next)) = (ending.extras.parents.first(), &complete.next_task)
         && let Some(reason) = unique_keys::foreign_result(view, next, Some(ending))?
     {

@@ -102,7 +102,7 @@ pub struct Model {
     pub happened: Vec<RecordedEvent>,
     pub failed: u64,
     /// The attempt, state and payload of each task's last move by a worker.
-    pub moves: BTreeMap<Uuid, (i64, String, Vec<u8>)>,
+    pub moves: BTreeMap<Uuid, (i64, Update)>,
     pub schedules: BTreeMap<String, Schedule>,
     pub limits: BTreeMap<String, Limits>,
     /// Retained results: the task, the expiry time on the steady clock, and the result.
@@ -229,7 +229,6 @@ impl Model {
                 panic!("steps have their own model")
             }
             Kind::Fail(fail) => self.fail(fail),
-            Kind::Release(_) if self.version < 6 => ModelResponse::Malformed,
             Kind::Release(release) => self.release(release),
             Kind::Extend(extend) => self.extend(extend),
             Kind::SubmitTasks(batch) => self.submit_tasks(batch),
@@ -471,13 +470,10 @@ impl Model {
             }),
             error: String::new(),
             group: self.group_of(submit),
-            keeps_result: submit.keeps_result && self.has_results(),
+            keeps_result: submit.keeps_result,
             start_by: self.start_by(submit, starts),
             unstarted: 0,
-            run: match self.has_results() {
-                true => submit.run.clone(),
-                false => String::new(),
-            },
+            run: submit.run.clone(),
             lost_key: String::new(),
             behind: None,
             planned: 0,

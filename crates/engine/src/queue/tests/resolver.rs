@@ -9,13 +9,13 @@ use crate::proto::durable::bulk::Act;
 use crate::proto::durable::command::Kind;
 use crate::proto::durable::{
     Bulk, BulkCursor, Cancel, Complete, CompleteTasks, Deadline, DeleteSchedule, Extend, Fail,
-    Forget, Found, PurgeArchive, PutSchedule, Release, Ripen, RunSchedule, Schedule, Submit,
-    SubmitTasks, Target, Tick, TimeOut, Update,
+    Forget, Found, PurgeArchive, PutSchedule, Release, Ripen, RunSchedule, Schedule, SetQueue,
+    Submit, SubmitTasks, Target, Tick, TimeOut, Update,
 };
 
 const NS_PER_S: i64 = 1_000_000_000;
 
-/// Turns operations into commands for the tasks that the model currently holds.
+/// Turns operations into commands for the tasks that the model currently holds. Omits what no log of the model's version has.
 #[derive(Default)]
 pub struct Resolver {
     pub named: u64,
@@ -43,12 +43,11 @@ impl Resolver {
                 Kind::Update(Update { target, ..update })
             }
             Operation::Complete(aim, next, further) => {
-                let further = further.into_iter().map(|draft| self.submit(model, draft));
+                let further = further.into_iter().filter(|_| model.version >= 4);
+                let further = further.map(|draft| self.submit(model, draft));
                 let further_tasks: Vec<Submit> = further.collect();
                 let mut complete = self.complete(model, aim, next);
-                if model.version >= 4 {
-                    wait_for(&mut complete.next_task, &further_tasks);
-                }
+                wait_for(&mut complete.next_task, &further_tasks);
                 Kind::Complete(Complete {
                     further_tasks,
                     ..complete
@@ -72,6 +71,7 @@ impl Resolver {
                 not_tried: message == "not covered by this test",
                 ..Fail::default()
             }),
+            Operation::Release(..) if model.version < 6 => Kind::Ripen(Ripen { limit: 1 }),
             Operation::Release(aim, has_begun) => Kind::Release(Release {
                 target: Some(target(model, aim)),
                 has_begun,
@@ -135,7 +135,10 @@ impl Resolver {
                 after: self.bulk.clone().filter(|_| resume),
                 ..name_states(model, bulk)
             }),
-            Operation::Set(set) => Kind::SetQueue(set),
+            Operation::Set(set) => Kind::SetQueue(SetQueue {
+                default_backoff: set.default_backoff.filter(|_| model.has_results()),
+                ..set
+            }),
             Operation::Regroup(regroup) => Kind::Regroup(regroup),
             Operation::Raise(raise) => Kind::RaiseVersion(raise),
             act => self.resolve_schedule(model, act),
@@ -248,12 +251,20 @@ impl Resolver {
             .filter(|uuid| !uuid.as_bytes().starts_with(b"client"))
             .collect();
         let after = draft.after.iter().filter(|_| !tasks.is_empty());
-        Submit {
+        let mut submit = Submit {
             uuid,
             not_before_ns,
             after: after.map(|pick| bytes_of(*pick.get(&tasks))).collect(),
             ..draft.submit
+        };
+        if model.version < 4 {
+            submit.costs.clear();
         }
+        if !model.has_results() {
+            (submit.keeps_result, submit.expires_s, submit.unique_mode) = (false, 0, 0);
+            (submit.run, submit.after) = Default::default();
+        }
+        submit
     }
 }
 

@@ -13,7 +13,6 @@ impl Model {
     /// All tasks that a completion submits, in order.
     pub fn submits_of(&self, complete: &Complete) -> Vec<Submit> {
         let further = complete.further_tasks.iter();
-        let further = further.filter(|_| self.version >= 4);
         further.chain(&complete.next_task).cloned().collect()
     }
 

@@ -91,7 +91,7 @@ impl Model {
 
     /// Decides what happens to the holder of a submit's key, and replaces the payload of the waiting task.
     pub fn meet(&mut self, submit: &Submit, holder: usize) -> Holder {
-        let keeps = submit.unique_mode() == UniqueMode::Keep || !self.has_results();
+        let keeps = submit.unique_mode() == UniqueMode::Keep;
         let (ahead, is_held) = (
             self.tasks[holder].row.uuid,
             self.tasks[holder].row.is_held(),
@@ -137,7 +137,7 @@ impl Model {
     /// Blocks a new task until its dependencies have finished, and returns them.
     pub fn join(&self, row: &mut Row, submit: &Submit) -> Vec<Uuid> {
         let mut parts = Vec::new();
-        for part in submit.after.iter().filter(|_| self.has_results()) {
+        for part in &submit.after {
             let is_it = |entry: &&Entry| entry.row.uuid.as_bytes()[..] == part[..];
             let part = self.tasks.iter().find(is_it).unwrap();
             if row.run.is_empty() {
@@ -282,7 +282,7 @@ impl Model {
     pub fn start_by(&self, submit: &Submit, starts: i64) -> Option<[i64; 2]> {
         let waits = submit.expires_s * NS_PER_S;
         let steady = self.steady + starts - self.clock;
-        (self.has_results() && waits > 0).then_some([starts + waits, steady + waits])
+        (waits > 0).then_some([starts + waits, steady + waits])
     }
 
     /// Keeps the result of a completed task, if its submit asked for that.

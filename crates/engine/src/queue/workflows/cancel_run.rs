@@ -3,6 +3,8 @@
 //! Run names are shared by all callers, so the command lists the queues in which its caller may cancel tasks, and
 //! affects only those.
 
+mod replay;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -48,7 +50,7 @@ fn record_cancellation(run: &mut Run, queues: Vec<Queues>, is_lifted: bool) {
 pub(crate) fn step(view: &impl View, cancel: CancelRun) -> Result<Step, StoreError> {
     let before = runs::get(view, &cancel.run)?;
     if !view.has(version::RUN_SCOPES) {
-        return cancel_whole_run(view, cancel, before);
+        return replay::cancel_whole_run(view, cancel, before);
     }
     let counts = view.counts().runs().get(&cancel.run);
     let is_live_in = |is_wanted: &dyn Fn(&str) -> bool| {
@@ -67,7 +69,7 @@ pub(crate) fn step(view: &impl View, cancel: CancelRun) -> Result<Step, StoreErr
     let mut run = before.clone();
     record_cancellation(&mut run, cancel.queues.clone(), cancel.undo);
     let others_left = is_live_in(&|queue| !is_ours(queue) && !is_canceled_in(&run, queue));
-    let force = cancel.force && view.has(version::STEP_RECOVERY);
+    let force = cancel.force;
     // Queues that were canceled earlier are already being processed.
     let is_more = is_live_in(&|queue| is_ours(queue) && (force || !is_canceled_in(&before, queue)));
     let mut changes = runs::save(view, &cancel.run, &run)?;
@@ -96,31 +98,6 @@ fn had_tasks_in_scope(view: &impl View, cancel: &CancelRun) -> Result<bool, Stor
     let known = runs::by_queue(view, &cancel.run, "", MAX_QUEUES)?;
     let mut queues = known.iter().map(|(queue, _)| queue);
     Ok(known.len() == MAX_QUEUES || queues.any(|queue| contains(&cancel.queues, queue)))
-}
-
-/// Cancels a run in all queues, as earlier cluster versions do.
-fn cancel_whole_run(
-    view: &impl View,
-    cancel: CancelRun,
-    run: Option<Run>,
-) -> Result<Step, StoreError> {
-    let Some(run) = run else {
-        return Ok((Outcome::Run(None), Vec::new()));
-    };
-    let run = Run {
-        is_canceled: true,
-        ..run
-    };
-    let name = Name::from(cancel.run);
-    let mut changes = runs::save(view, &name, &run)?;
-    if view.documents().get(CANCELED_RUNS, &name).is_none() {
-        let canceling = Canceling {
-            operator: cancel.operator,
-            ..Canceling::default()
-        };
-        changes.push(document::write(view, CANCELED_RUNS, name, &canceling));
-    }
-    Ok((Outcome::Run(Some(run)), changes))
 }
 
 /// Returns an unused document name, because several callers may cancel a run concurrently.

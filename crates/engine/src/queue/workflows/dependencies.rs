@@ -50,7 +50,7 @@ impl AuthorizedQueues {
 }
 
 impl Dependencies {
-    /// Removes the dependencies from a submit and returns them. Earlier cluster versions have no dependencies.
+    /// Removes the dependencies from a submit and returns them.
     pub fn take(
         view: &impl View,
         submit: &mut Submit,
@@ -74,9 +74,6 @@ impl Dependencies {
             if_part_fails,
             checked,
         };
-        if !view.has(version::WORKFLOWS) {
-            return Ok(named);
-        }
         if submit.unique_mode != 0 && !after.is_empty() {
             return Err(Rejection::Malformed {
                 reason: "a task with dependencies cannot replace another task",

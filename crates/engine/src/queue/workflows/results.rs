@@ -17,7 +17,6 @@ use crate::queue::base::payloads::PayloadBudget;
 use crate::store::reserved::{RESULT_BYTES, SEPARATOR};
 use crate::store::rows::{ExpiringKey, ExpiringRow, Expiry, Footprint, Name, Task};
 use crate::store::{Change, StoreError, View};
-use crate::version;
 
 /// The offset added to a result's expiry time, so that results sort after idempotency records in the expiry index.
 const EXPIRY_OFFSET_NS: i64 = 1 << 62;
@@ -85,7 +84,7 @@ pub(crate) fn save(
     let Some(found) = complete.found.as_ref().filter(|_| task.extras.keeps_result) else {
         return Ok(Vec::new());
     };
-    let is_child = !task.extras.parents.is_empty() && view.has(version::STEP_RECOVERY);
+    let is_child = !task.extras.parents.is_empty();
     let value = match is_child && !complete.child_result.is_empty() {
         true => Found {
             result: complete.child_result.clone(),

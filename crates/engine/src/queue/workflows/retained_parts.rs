@@ -1,7 +1,7 @@
 //! Keeps the parts of live joins in the archive, so that a join can always read their outcomes.
 //!
-//! From cluster version 6 on, the link from a part to a join exists until that join ends, and no archived task with a link
-//! to a live join is deleted. Earlier versions removed the links of a part that ended without a result. Raising the
+//! The link from a part to a join exists until that join ends, and no archived task with a link
+//! to a live join is deleted. Cluster versions before 6 removed the links of a part that ended without a result. Raising the
 //! version rebuilds them in steps, and nothing is deleted from the archive meanwhile.
 
 use std::sync::Arc;

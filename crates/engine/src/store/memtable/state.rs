@@ -208,10 +208,10 @@ impl StoreState {
 
     /// The approximate size of the next snapshot.
     pub(in crate::store) fn snapshot_bytes(&self) -> u64 {
-        match self.has(version::SHARED_PAYLOADS) {
-            true => self.sizes.inline,
-            false => self.sizes.total(),
+        if !self.has(version::SHARED_PAYLOADS) {
+            return self.sizes.total();
         }
+        self.sizes.inline
     }
 
     /// How many tasks changed since the last freeze.

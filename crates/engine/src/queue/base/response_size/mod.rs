@@ -46,10 +46,10 @@ pub fn response_bytes(task: &Task) -> u64 {
 
 /// A task's size as the given cluster version counts it when deciding how many tasks one call claims.
 pub(crate) fn counted_bytes(version: u32, task: &Task) -> u64 {
-    match version::RESERVED_FIELD_SIZES.is_in(version) {
-        true => response_bytes(task),
-        false => legacy::counted_bytes(version, task),
+    if !version::RESERVED_FIELD_SIZES.is_in(version) {
+        return legacy::counted_bytes(version, task);
     }
+    response_bytes(task)
 }
 
 /// The most bytes by which a task can exceed the size that the given cluster version counts.

@@ -18,7 +18,6 @@ pub(super) fn claimed_extras(view: &impl View, claim: &Claim, before: &Task) -> 
     let extras = consumption::with_used_costs(&before.extras, BTreeMap::new());
     let mut extras = declined::with_claimer(extras, before.attempt, claim.worker_id);
     let reports_loss = claim.reports_lost_attempts
-        && view.has(crate::version::LOST_ATTEMPT_REPORTS)
         && before.max_attempts > 0
         && (0..MAX_LOSS_REPORTS).contains(&(extras.failures - (before.max_attempts - 1)));
     extras.edit(|extras| {

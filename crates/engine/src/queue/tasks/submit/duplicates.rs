@@ -16,10 +16,10 @@ use crate::version;
 /// Returns the outcome of a submit that created no task because its unique key is held.
 pub(crate) fn duplicate_outcome(view: &impl View, holder: Arc<Task>) -> Outcome {
     let holder = TaskRow::Live(holder);
-    match view.has(version::DUPLICATE_OUTCOME) {
-        true => Outcome::Held(holder),
-        false => Outcome::Task(Some(holder)),
+    if !view.has(version::DUPLICATE_OUTCOME) {
+        return Outcome::Task(Some(holder));
     }
+    Outcome::Held(holder)
 }
 
 /// The live task that a submit meets under its unique key. At most one field is set.
@@ -74,7 +74,7 @@ pub(super) fn plan_replacement(
     submit: Submit,
     task: Arc<Task>,
 ) -> SubmitPlan {
-    let costs = unique_keys::to_costs(view, submit.costs.clone());
+    let costs = unique_keys::to_costs(submit.costs.clone());
     if let Err(refusal) = queue_limits::check_costs(view, &task, costs.as_deref()) {
         return SubmitPlan::Refused(refusal);
     }

@@ -4,7 +4,7 @@ use crate::now::Now;
 use crate::proto::durable::Submit;
 use crate::queue::rules::unique_keys;
 use crate::store::View;
-use crate::store::rows::{Backoff, Extras, Name};
+use crate::store::rows::{Backoff, Extras};
 use crate::version;
 
 const NS_PER_S: i64 = 1_000_000_000;
@@ -45,14 +45,13 @@ pub(super) fn new_extras(view: &impl View, starts: Now, submit: Submit) -> Extra
         after_queues: _,
         before_queues: _,
     } = submit;
-    let has_results = view.has(version::WORKFLOWS);
-    let waits_s = Some(expires_s).filter(|waits_s| has_results && *waits_s > 0);
+    let waits_s = Some(expires_s).filter(|waits_s| *waits_s > 0);
     Extras {
         has_indexed_id: view.has(version::FRAMEWORK_TASKS)
             && Extras::ID_KEYS
                 .iter()
                 .any(|key| metadata.contains_key(*key)),
-        keeps_result: keeps_result && has_results,
+        keeps_result,
         start_by: waits_s.map(|waits_s| {
             let waits_ns = waits_s.saturating_mul(NS_PER_S);
             Now {
@@ -62,12 +61,9 @@ pub(super) fn new_extras(view: &impl View, starts: Now, submit: Submit) -> Extra
         }),
         has_wall_deadline: waits_s.is_some() && view.has(version::WALL_DEADLINES),
         unique_key: unique_key.into(),
-        run: match has_results {
-            true => run.into(),
-            false => Name::default(),
-        },
+        run: run.into(),
         metadata,
-        costs: unique_keys::to_costs(view, costs),
+        costs: unique_keys::to_costs(costs),
         backoff: backoff.map(Backoff::from),
         ..Extras::default()
     }

@@ -5,6 +5,13 @@ use crate::proto::durable::{Target, Update};
 
 type Found = Result<Option<usize>, ModelResponse>;
 
+fn without_target(update: &Update) -> Update {
+    Update {
+        target: None,
+        ..update.clone()
+    }
+}
+
 impl Entry {
     pub fn last_working_state(&self) -> Option<&String> {
         let claim = self.history.iter().rfind(|moment| moment.1 == "claimed");
@@ -55,11 +62,7 @@ impl Model {
         if entry.has_only_expired() && entry.last_working_state() != Some(&update.new_state) {
             return Ok(found);
         }
-        let this = (
-            entry.row.attempt,
-            update.new_state.clone(),
-            update.payload.to_vec(),
-        );
+        let this = (entry.row.attempt, without_target(update));
         match self.moves.get(&entry.row.uuid) == Some(&this) {
             true => Err(ModelResponse::Task(Some(entry.row.clone()))),
             false => self.lease_ended(at),
@@ -69,11 +72,7 @@ impl Model {
     pub fn note_move(&mut self, at: usize, update: &Update) {
         if self.lacks_lease(at, update.target.as_ref()) {
             let row = &self.tasks[at].row;
-            let this = (
-                row.attempt,
-                update.new_state.clone(),
-                update.payload.to_vec(),
-            );
+            let this = (row.attempt, without_target(update));
             self.moves.insert(row.uuid, this);
         }
     }

@@ -110,10 +110,3 @@ fn appended_entries_expire_in_steps_and_later_ones_sort_after_them() {
     write(&mut stores, &[append(1)]);
     assert!(entries(&stores)[0] > earlier[1]);
 }
-
-#[test]
-fn version_5_rejects_records() {
-    let mut stores = TwoStores::at_version(Now::from_ns(S), 5);
-    let outcome = write(&mut stores, &[entry("", 0, 9)]);
-    assert!(matches!(outcome, Outcome::Refused(_)));
-}
