@@ -117,6 +117,23 @@ impl CorndogsService for FaultyServer {
         }))
     }
 
+    /// Every queue has a task.
+    async fn get_queue_figures(
+        &self,
+        request: Request<GetQueueFiguresRequest>,
+    ) -> RpcResult<GetQueueFiguresResponse> {
+        let line = LineFigures {
+            queue: request.into_inner().queue,
+            live: 1,
+            ..Default::default()
+        };
+        Ok(Response::new(GetQueueFiguresResponse {
+            lines: vec![line],
+            is_complete: true,
+            ..Default::default()
+        }))
+    }
+
     /// Announces no capability, like a server that would ignore some filters.
     async fn list_tasks(&self, _: Request<ListTasksRequest>) -> RpcResult<ListTasksResponse> {
         Ok(Response::new(ListTasksResponse::default()))

@@ -131,7 +131,7 @@ async fn a_claim_that_finds_nothing_says_why() {
         done(&server, "queue get q")
             .await
             .stdout
-            .contains("retention:     7d")
+            .contains("retention:   7d")
     );
 }
 

@@ -345,3 +345,16 @@ fn format_top_counts(named: impl Iterator<Item = (String, i64)>, count: i64) -> 
         ),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_beyond_the_first_few_are_counted() {
+        let format = |count| format_top_counts([("acme".to_owned(), 3793)].into_iter(), count);
+        assert_eq!(format(1), "acme 3,793");
+        assert_eq!(format(2), "acme 3,793 and 1 other");
+        assert_eq!(format(8), "acme 3,793 and 7 others");
+    }
+}

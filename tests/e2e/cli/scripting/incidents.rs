@@ -26,16 +26,14 @@ async fn overview_of_a_queue_has_only_its_incidents() {
 async fn causes_are_listed_by_frequency_over_all_queues() {
     let server = Server::start().await;
     let cli = Cli(server.grpc);
-    for (tenant, queue) in ["charges", "refunds"].repeat(3).into_iter().enumerate() {
-        let metadata = format!("--metadata tenant={tenant}");
-        cli.fail(queue, &metadata, "--message timeout --retry-after -1");
+    for queue in ["charges", "refunds"].repeat(3) {
+        cli.fail(queue, "", "--message timeout --retry-after -1");
     }
     cli.fail("refunds", "", "--retry-after -1");
     cli.fail("refunds", "", "--message timeout --retry-after 1h");
     let shown = cli.text("dead causes");
     let causes: Vec<&str> = shown.lines().step_by(2).collect();
     assert_eq!(causes, ["6 dead: timeout", "1 dead: (no error)"]);
-    assert!(shown.contains(" and 3 others"), "{shown}");
     let retried = cli.text("dead causes --retried");
     assert!(retried.starts_with("6 dead, 1 retrying: "), "{retried}");
     let largest = cli.run("dead causes --max 1");
@@ -86,10 +84,11 @@ async fn annotation_is_a_row_at_its_time_in_the_history() {
 #[tokio::test]
 async fn watch_repeats_until_its_reader_leaves() {
     let server = Server::start().await;
-    let mut watch = Cli(server.grpc).command("queue list --watch --json");
+    let mut watch = Cli(server.grpc).command("overview --watch --json");
     let mut child = watch.spawn().unwrap();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let lines: Vec<String> = lines.take(2).map(Result::unwrap).collect();
-    assert_eq!(lines[0], lines[1]);
+    let is_overview = |line: &&String| line.contains(r#""queue_count":0"#);
+    assert_eq!(lines.iter().filter(is_overview).count(), 2, "{lines:?}");
     assert_eq!(child.wait().unwrap().code(), Some(0));
 }

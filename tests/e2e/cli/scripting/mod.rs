@@ -109,7 +109,6 @@ async fn exit_code_tells_success_from_failure_and_wrong_usage() {
         ("task claim -q none", 0),
         ("task claim-many --max-tasks 2 -q none", 0),
         ("task get UNKNOWN", 1),
-        ("task history UNKNOWN", 1),
         ("task update UNKNOWN -q q", 1),
         ("task complete UNKNOWN", 1),
         ("task cancel UNKNOWN", 1),
@@ -122,10 +121,6 @@ async fn exit_code_tells_success_from_failure_and_wrong_usage() {
         ("stats annotate", 2),
         ("queue set", 2),
         ("queue set q --max-in-flight many", 2),
-        ("limit list none", 1),
-        ("limit delete none", 1),
-        ("limit resume none", 1),
-        ("limit pause none --for 5s", 1),
         ("cluster add-node 4", 2),
         ("cluster remove-node 1", 1),
         ("--version", 0),
@@ -210,11 +205,10 @@ async fn history_has_a_row_for_each_transition() {
     cli.text("task claim -q q --state a --worker w");
     let history = cli.text(&format!("task history {uuid}"));
     let without_time = |line: &str| {
-        line.split_whitespace()
-            .skip(1)
-            .collect::<Vec<_>>()
-            .join(" ")
+        let cells = line.split_once("  ").unwrap().1.split_whitespace();
+        cells.collect::<Vec<_>>().join(" ")
     };
+    assert_eq!(cli.run(&format!("task history {UNKNOWN}")).code, 1);
     let expected = [
         "kind from to attempt worker",
         "submitted a 0",

@@ -88,6 +88,9 @@ acme    1       1         0      1        full
         row.contains("paused until") && row.ends_with(": 429"),
         "{paused}"
     );
+    for verb in ["list", "delete", "resume", "pause --for 5s"] {
+        assert_eq!(cli.run(&format!("limit {verb} none")).code, 1, "{verb}");
+    }
     let note = cli.run("limit set openai -q chat").stderr;
     assert!(note.contains("can only be used for pausing"), "{note}");
 }
