@@ -8,4 +8,3 @@ pub mod shared_listener;
 pub mod tls;
 
 use corndogs_clock::{blocking, clock};
-use corndogs_protocol::proto;

@@ -12,6 +12,7 @@ use corndogs_console::CommandError;
 use corndogs_console::notice::print_note;
 use corndogs_server::api::wire::entry_counts::MAX_BATCH_TASKS;
 use corndogs_server::api::wire::json::{self, TimeFieldKind};
+use encoding_rs::Encoding;
 use prost::Message;
 use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
@@ -21,13 +22,13 @@ use serde_json::{Map, Value};
 use super::request_fields::{FUNCTION_KEY, parse_future_time_at};
 use crate::clock;
 use crate::config::value::{parse_milliseconds, parse_seconds};
-use crate::reload::{BYTE_ORDER_MARK, normalize_text};
+use crate::reload::normalize_text;
 
 const EXPECTED_JSON_MESSAGE: &str =
     r#"must be JSON with one object per task, such as {"queue": "mail", "payload_text": "hello"}"#;
 const TOO_MANY_ERROR: &str = "too many";
-/// The size limit for UTF-16 input, which is converted all at once.
-const MAX_UTF16_BYTES: u64 = 256 << 20;
+/// The size limit for input with a byte order mark, which is converted all at once.
+const MAX_MARKED_BYTES: u64 = 256 << 20;
 
 /// The JSON parser's error for a file in another encoding.
 const INVALID_UNICODE_ERROR: &str = "invalid unicode code point";
@@ -212,20 +213,13 @@ impl<'de, M: Message + Default> Visitor<'de> for RequestCollector<'_, M> {
 
 /// The input as UTF-8 without a byte order mark.
 fn decode_to_utf8(mut input: impl BufRead) -> io::Result<impl BufRead> {
-    let (marked, is_wide) = match input.fill_buf()? {
-        marked if marked.starts_with(BYTE_ORDER_MARK) => (BYTE_ORDER_MARK.len(), false),
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => (0, true),
-        _ => (0, false),
-    };
-    input.consume(marked);
-    let mut wide = Vec::new();
-    if is_wide {
-        input
-            .by_ref()
-            .take(MAX_UTF16_BYTES)
-            .read_to_end(&mut wide)?;
+    let mut marked = Vec::new();
+    if Encoding::for_bom(input.fill_buf()?).is_some() {
+        (&mut input)
+            .take(MAX_MARKED_BYTES)
+            .read_to_end(&mut marked)?;
     }
-    Ok(io::Cursor::new(normalize_text(wide)).chain(input))
+    Ok(io::Cursor::new(normalize_text(marked)).chain(input))
 }
 
 /// Returns the first byte that isn't whitespace, without consuming it.
@@ -423,6 +417,17 @@ mod tests {
                 panic!("{written}: it was read");
             };
             assert!(why.contains(line) && why.contains(named), "{why}");
+        }
+    }
+
+    #[test]
+    fn marked_and_utf_16_input_is_read_like_plain_input() {
+        let text = "\u{feff}{\"queue\": \"größe\"}\r\n";
+        let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for input in [text.as_bytes(), &little, &big] {
+            let read: Vec<SubmitTaskRequest> = read_requests(input).unwrap();
+            assert_eq!(read[0].queue, "größe");
         }
     }
 

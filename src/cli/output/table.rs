@@ -2,6 +2,9 @@
 
 use std::fmt::Write;
 
+use unicode_truncate::{Alignment, UnicodeTruncateStr};
+use unicode_width::UnicodeWidthStr;
+
 use super::text_format::{INDENT, format_pairs, join_blocks};
 
 /// The minimum width to which a column is truncated.
@@ -50,7 +53,7 @@ fn wrap_text(indent: &str, text: &str, most: usize) -> String {
     let mut lines = indent.to_owned();
     let mut width = indent.len();
     for (at, word) in text.split(' ').enumerate() {
-        let length = word.chars().count();
+        let length = word.width();
         if at > 0 && width + 1 + length > most {
             _ = write!(lines, "\n{indent}{INDENT}");
             width = indent.len() + INDENT.len();
@@ -79,7 +82,7 @@ fn fit_table(rows: &[Vec<String>], most: usize) -> String {
             .iter()
             .filter(|row| row.len() == columns || column + 1 < row.len());
         let cells = aligned.filter_map(|row| row.get(column));
-        cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
+        cells.map(|cell| cell.width()).max().unwrap_or(0)
     };
     let mut widths: Vec<usize> = (0..columns).map(width).collect();
     if !shrink_columns(&mut widths, most) {
@@ -99,7 +102,7 @@ fn fit_table(rows: &[Vec<String>], most: usize) -> String {
                 let cell = truncate_cell(cell, width);
                 match is_remark {
                     true => cell,
-                    false => format!("{cell:<width$}"),
+                    false => cell.unicode_pad(width, Alignment::Left, false).into_owned(),
                 }
             });
         let cells: Vec<String> = cells.collect();
@@ -138,11 +141,11 @@ fn format_as_blocks(rows: &[Vec<String>]) -> String {
 }
 
 fn truncate_cell(cell: &str, width: usize) -> String {
-    if cell.chars().count() <= width {
+    if cell.width() <= width {
         return cell.to_owned();
     }
-    let kept = cell.chars().take(width.saturating_sub(1));
-    kept.chain(['…']).collect()
+    let (kept, _) = cell.unicode_truncate(width.saturating_sub(1));
+    format!("{kept}…")
 }
 
 #[cfg(test)]
@@ -171,6 +174,15 @@ state: submitted
 why:   a long story, and no end to it
 ";
         assert_eq!(fit_table(&rows, 20), blocks);
+    }
+
+    #[test]
+    fn wide_characters_take_two_columns() {
+        let rows = [
+            header_row(&["queue", "why"]),
+            header_row(&["メール", "接続できません"]),
+        ];
+        assert_eq!(fit_table(&rows, 16), "queue   why\nメール  接続で…\n");
     }
 
     #[test]

@@ -11,30 +11,21 @@ const MAX_FILE_BYTES: u64 = 4 << 20;
 /// The byte order mark that some editors write at the start of a UTF-8 file.
 pub const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// Converts text saved on Windows (UTF-16) or classic Mac OS (carriage returns) to UTF-8 with line feeds. Other input
-/// is unchanged.
+/// Converts text saved on Windows (a byte order mark, UTF-16) or classic Mac OS (carriage returns) to UTF-8 with line
+/// feeds. Malformed text is not decoded, because replacement characters would corrupt it silently.
 pub fn normalize_text(bytes: Vec<u8>) -> Vec<u8> {
-    let mut text = decode_utf16_if_marked(bytes);
+    let mut text = match encoding_rs::UTF_8.decode(&bytes) {
+        (text, _, false) => text.into_owned().into_bytes(),
+        (_, _, true) => bytes
+            .strip_prefix(BYTE_ORDER_MARK)
+            .unwrap_or(&bytes)
+            .to_vec(),
+    };
     if !text.contains(&b'\n') {
         let ends = text.iter_mut().filter(|byte| **byte == b'\r');
         ends.for_each(|end| *end = b'\n');
     }
     text
-}
-
-fn decode_utf16_if_marked(bytes: Vec<u8>) -> Vec<u8> {
-    let is_little = match &bytes[..] {
-        [0xff, 0xfe, ..] => true,
-        [0xfe, 0xff, ..] => false,
-        _ => return bytes,
-    };
-    let (pairs, _) = bytes.as_chunks();
-    let units = pairs.iter().skip(1).map(|pair| match is_little {
-        true => u16::from_le_bytes(*pair),
-        false => u16::from_be_bytes(*pair),
-    });
-    let text: Result<String, _> = char::decode_utf16(units).collect();
-    text.map_or(bytes, String::into_bytes)
 }
 
 /// Reads a text file in UTF-8 or UTF-16.
@@ -48,7 +39,6 @@ pub fn read_text(path: &Path) -> io::Result<String> {
 
 /// The trimmed lines of a file that contains a secret, without blank lines and comments (`# …`).
 pub fn content_lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
     let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     lines.filter(|line| !line.is_empty() && !line.starts_with(b"#"))
 }
@@ -198,20 +188,21 @@ mod tests {
     }
 
     #[test]
-    fn utf_16_is_read_as_utf_8() {
+    fn marked_and_utf_16_files_are_read_like_plain_ones() {
         let text = "größe ✓ 😀\r\n";
         let units: Vec<u16> = std::iter::once(0xfeff).chain(text.encode_utf16()).collect();
         let little = units.iter().flat_map(|unit| unit.to_le_bytes()).collect();
         let big = units.iter().flat_map(|unit| unit.to_be_bytes()).collect();
         let file = tempfile::NamedTempFile::new().unwrap();
-        for bytes in [little, big, text.as_bytes().to_vec()] {
+        let marked = [BYTE_ORDER_MARK, text.as_bytes()].concat();
+        for bytes in [little, big, marked, text.into()] {
             std::fs::write(file.path(), &bytes).unwrap();
             assert_eq!(read_text(file.path()).unwrap(), text);
-            assert_eq!(decode_utf16_if_marked(bytes), text.as_bytes());
         }
-        assert_eq!(
-            decode_utf16_if_marked(vec![0xff, 0xfe, 0, 0xd8]),
-            [0xff, 0xfe, 0, 0xd8]
-        );
+        for malformed in [&b"\xff\xfe\x00\xd8"[..], b"gr\xfc\xdfe"] {
+            std::fs::write(file.path(), malformed).unwrap();
+            let error = read_text(file.path()).unwrap_err().to_string();
+            assert!(error.contains("UTF-8"), "{error}");
+        }
     }
 }

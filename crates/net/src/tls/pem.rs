@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 
-use crate::reload::{BYTE_ORDER_MARK, FileError, NamedFile};
+use crate::reload::{FileError, NamedFile};
 
 /// The crypto provider of all TLS connections.
 #[expect(
@@ -24,10 +24,7 @@ pub fn crypto_provider() -> Arc<CryptoProvider> {
 /// Normalizes PEM for the parser, which recognizes a section only by its first characters, and needs real line breaks.
 /// PEM that was copied from environment variables or JSON is a single line with literal `\n` sequences.
 fn normalize_pem(text: &[u8]) -> Cow<'_, [u8]> {
-    let text = text
-        .strip_prefix(BYTE_ORDER_MARK)
-        .unwrap_or(text)
-        .trim_ascii();
+    let text = text.trim_ascii();
     let is_one_line = !text.contains(&b'\n') && text.windows(2).any(|pair| pair == b"\\n");
     match std::str::from_utf8(text) {
         Ok(line) if is_one_line => {

@@ -48,8 +48,7 @@ pub fn generate() -> String {
 pub(super) fn leading_comment(text: &[u8]) -> Option<&[u8]> {
     let mut lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     let first = lines.find(|line| !line.is_empty())?;
-    let bare = first.strip_prefix(BYTE_ORDER_MARK).unwrap_or(first);
-    (bare.starts_with(b"#") && first.len() >= MIN_SECRET_LEN).then_some(first)
+    (first.starts_with(b"#") && first.len() >= MIN_SECRET_LEN).then_some(first)
 }
 
 /// The keys derived from the secrets in a file, one secret per line. The first key is presented, and all are accepted.
@@ -72,14 +71,13 @@ impl SecretKeys {
             );
             return Err(FileError::invalid(file, rule));
         }
-        // Earlier versions treat a byte order mark as part of the secret. All nodes accept both forms, so their files
-        // may differ in that respect.
-        let marked = |secret: &&[u8]| [BYTE_ORDER_MARK, secret].concat();
         let mut shown: Vec<Vec<u8>> = secrets.iter().map(|secret| secret.to_vec()).collect();
-        let marked: Vec<Vec<u8>> = secrets.iter().map(marked).collect();
-        let is_marked = text.starts_with(BYTE_ORDER_MARK) && comment.is_none();
-        let at = if is_marked { 0 } else { shown.len() };
-        shown.splice(at..at, marked);
+        // A node of 0.7.0 presents the key of its secret together with the file's byte order mark.
+        shown.extend(
+            secrets
+                .iter()
+                .map(|secret| [BYTE_ORDER_MARK, secret].concat()),
+        );
         shown.extend(comment.map(<[u8]>::to_vec));
         let keys: Result<Vec<_>, _> = shown.iter().map(|secret| derive_key(secret)).collect();
         let unusable = |error: Error| FileError::invalid(file, error.to_string());
@@ -267,34 +265,20 @@ impl ClientCertVerifier for SharedSecretVerifier {
 mod tests {
     use super::*;
 
-    /// The keys that earlier versions derive from a file. They present the first, and accept all.
-    fn legacy_keys(text: &[u8]) -> Vec<CertificateDer<'static>> {
-        let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
-        let lines = lines.filter(|line| !line.is_empty());
-        lines
-            .map(|line| derive_key(line).unwrap().cert[0].clone())
-            .collect()
-    }
-
     #[test]
-    fn nodes_of_earlier_versions_with_the_same_file_are_known() {
+    fn key_that_0_7_0_derives_from_a_marked_file_is_accepted() {
         let file = NamedFile {
             origin: "--cluster-secret".to_owned(),
             path: "secret".into(),
         };
-        let (one, two) = (generate(), generate());
-        let comment = "# a comment that is long enough to be a secret";
-        for text in [
-            format!("{one}\n{two}\n"),
-            format!("\u{feff}{one}\r\n{two}\r\n"),
-            format!("{comment}\n{one}\n"),
-            format!("\u{feff}{comment}\n{one}\n"),
-            format!("#{one}\n"),
-        ] {
-            let keys = SecretKeys::read(&file, text.as_bytes()).unwrap();
-            let earlier = legacy_keys(text.as_bytes());
-            assert!(keys.accepted.keys.contains(&earlier[0]), "{text}");
-            assert!(earlier.contains(&keys.shown.cert[0]), "{text}");
-        }
+        let secret = generate();
+        let keys = SecretKeys::read(&file, secret.as_bytes()).unwrap();
+        let key_of = |text: &str| derive_key(text.as_bytes()).unwrap().cert.remove(0);
+        assert_eq!(keys.shown.cert[0], key_of(&secret));
+        assert!(
+            keys.accepted
+                .keys
+                .contains(&key_of(&format!("\u{feff}{secret}")))
+        );
     }
 }
