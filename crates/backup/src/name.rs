@@ -78,19 +78,12 @@ impl BackupName {
     /// Returns `None` if `name` is not a backup name. Ignores case, because some tools change it.
     pub fn parse(name: &str) -> Option<Self> {
         let lower = name.to_ascii_lowercase();
-        let rest = lower.strip_prefix("corndogs-")?.strip_suffix(".backup")?;
+        let rest = lower.strip_circumfix("corndogs-", ".backup")?;
         let (digits, whose) = match rest.split_once('-') {
             Some((digits, whose)) => (digits, BackupOrigin::parse(whose)?),
             None => (rest, BackupOrigin::Unsure(None)),
         };
-        let part = |range| digits.get(range);
-        let (date, clock) = (
-            [part(0..4)?, part(4..6)?, part(6..8)?].join("-"),
-            [part(9..11)?, part(11..13)?, part(13..digits.len())?].join(":"),
-        );
-        let began: Timestamp = format!("{date}T{}", clock.to_ascii_uppercase())
-            .parse()
-            .ok()?;
+        let began: Timestamp = digits.parse().ok()?;
         let began_ns = i64::try_from(began.as_nanosecond()).ok()?;
         let parsed = Self { began_ns, whose };
         let is_same = parsed.to_string().eq_ignore_ascii_case(name);

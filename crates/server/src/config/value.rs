@@ -151,10 +151,7 @@ pub fn parse_host_port(text: &str) -> Result<(&str, u16), String> {
 
 /// Whether this can be the host in a URL: a name, an IPv4 address, or an IPv6 address in brackets.
 pub fn is_valid_host(host: &str) -> bool {
-    if let Some(inner) = host
-        .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'))
-    {
+    if let Some(inner) = host.strip_circumfix('[', ']') {
         return inner.parse::<Ipv6Addr>().is_ok();
     }
     let name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::source::KeySource;
@@ -21,12 +22,8 @@ struct StoredKeys {
 /// The file's name is a hash, because an issuer's name is a URL.
 pub fn path(directory: &Path, source: &KeySource) -> PathBuf {
     let digest = token::digest(source.issuer.as_bytes());
-    let name: String = digest
-        .iter()
-        .take(8)
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
-    directory.join(format!("issuer-keys-{name}"))
+    let name = Bytes::copy_from_slice(&digest[..8]);
+    directory.join(format!("issuer-keys-{name:x}"))
 }
 
 /// Covers the CA's certificates, so that keys are not trusted after the CA that vouched for them. Blocks.
