@@ -210,10 +210,7 @@ impl Submitter {
             });
             let retention_s = match self.call(request, TaskService::get_queue).await {
                 Ok(found) if found.trimmed_retention > 0 => found.trimmed_retention,
-                // An older server reports only the queue's own retention.
-                Ok(found) => found
-                    .retention
-                    .max(found.settings.unwrap_or_default().retention),
+                Ok(found) => found.retention,
                 Err(status) if classify_rejection(&status).is_some() => 0,
                 Err(_) => return,
             };
