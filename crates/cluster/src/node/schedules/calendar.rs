@@ -2,12 +2,11 @@
 //!
 //! At daylight saving transitions, local times are skipped or repeated. croner then behaves like crond: a tick at a
 //! fixed hour and minute fires once a day, after the gap or at the first of the two occurrences, whereas ticks of `*`,
-//! `/` and ranges fire whenever the local clock matches. croner treats lists like the latter, so this module splits
-//! `30 2,14` into two expressions with fixed times.
+//! `/` and ranges fire whenever the local clock matches. A list such as `30 2,14` consists of fixed times.
 
 use croner::Cron;
 use croner::errors::CronError;
-use croner::parser::{CronParser, Seconds, Year};
+use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 
@@ -15,13 +14,13 @@ use super::{interval, legacy_cron};
 
 const NS_PER_S: i64 = 1_000_000_000;
 
-/// The maximum number of fixed times of day that an expression is split into.
+/// Lists with more times of day than this tick like an interval.
 const MAX_FIXED_TIMES: usize = 48;
 
 /// A cron expression in a time zone.
 pub struct Calendar {
-    /// The calendar ticks whenever one of these does.
-    crons: Vec<Cron>,
+    /// `None` for `@every`.
+    cron: Option<Cron>,
     /// The interval of `@every`, in seconds.
     interval_s: Option<i64>,
     time_zone: TimeZone,
@@ -43,33 +42,24 @@ impl Calendar {
     /// # Errors
     /// If one of them is malformed.
     pub fn parse(expression: &str, time_zone: &str) -> Result<Self, CalendarError> {
-        let parser = CronParser::builder()
-            .seconds(Seconds::Optional)
-            .year(Year::Disallowed)
-            .build();
-        let unreadable = |error: CronError| CalendarError::Cron(error.to_string());
         let interval_s = expression
             .strip_prefix(interval::PREFIX)
             .map(interval::parse);
         let interval_s = interval_s.transpose().map_err(CalendarError::Cron)?;
-        let mut crons = Vec::new();
-        if interval_s.is_none() {
-            let expression = match parser.parse(expression) {
-                Ok(_) => expression.to_owned(),
-                Err(error) => legacy_cron::rewrite(expression)
-                    .filter(|rewritten| parser.parse(rewritten).is_ok())
-                    .ok_or_else(|| unreadable(error))?,
-            };
-            for expression in split_fixed_times(&expression) {
-                crons.push(parser.parse(&expression).map_err(unreadable)?);
-            }
-        }
+        let cron = interval_s.is_none().then(|| {
+            parse_cron(expression).or_else(|error| {
+                legacy_cron::rewrite(expression)
+                    .and_then(|rewritten| parse_cron(&rewritten).ok())
+                    .ok_or_else(|| CalendarError::Cron(error.to_string()))
+            })
+        });
+        let cron = cron.transpose()?;
         let time_zone = match time_zone {
             "" => TimeZone::UTC,
             name => TimeZone::get(name).map_err(|_| CalendarError::TimeZone)?,
         };
         Ok(Self {
-            crons,
+            cron,
             interval_s,
             time_zone,
         })
@@ -79,7 +69,7 @@ impl Calendar {
     pub fn next_tick_after(&self, moment_ns: i64) -> Option<i64> {
         let at = self.zoned_at(moment_ns)?;
         let next = |cron: &Cron| to_ns(&cron.find_next_occurrence(&at, false).ok()?);
-        let nexts = self.crons.iter().filter_map(next);
+        let nexts = self.cron.iter().filter_map(next);
         let nexts = nexts.chain(self.interval_ticks(&at));
         nexts.filter(|next_ns| *next_ns > moment_ns).min()
     }
@@ -88,7 +78,7 @@ impl Calendar {
     pub fn last_tick_until(&self, moment_ns: i64) -> Option<i64> {
         let at = self.zoned_at(moment_ns)?;
         let last = |cron: &Cron| to_ns(&cron.find_previous_occurrence(&at, true).ok()?);
-        let lasts = self.crons.iter().filter_map(last);
+        let lasts = self.cron.iter().filter_map(last);
         let lasts = lasts.chain(self.interval_ticks(&at));
         lasts.filter(|last_ns| *last_ns <= moment_ns).max()
     }
@@ -105,35 +95,30 @@ impl Calendar {
     }
 }
 
-/// Splits an expression whose minutes and hours are numbers or lists of numbers into one expression for each time of
-/// day. Any other expression is returned unchanged.
-fn split_fixed_times(expression: &str) -> Vec<String> {
-    let fields: Vec<&str> = expression.split_whitespace().collect();
-    let (seconds, minutes, hours, rest) = match fields[..] {
-        [minutes, hours, ref rest @ ..] if rest.len() == 3 => ("0", minutes, hours, rest),
-        [seconds, minutes, hours, ref rest @ ..] if rest.len() == 3 => {
-            (seconds, minutes, hours, rest)
+fn parse_cron(expression: &str) -> Result<Cron, CronError> {
+    CronParser::builder()
+        .seconds(Seconds::Optional)
+        .year(Year::Disallowed)
+        .fixed_time_rule(fixed_time_rule(expression))
+        .build()
+        .parse(expression)
+}
+
+/// `NoWildcard` would also make ranges fixed times, so it applies only if the minutes and hours are lists of numbers.
+fn fixed_time_rule(expression: &str) -> FixedTimeRule {
+    let list_length = |field: &str| {
+        let is_list = field.split(',').all(|item| item.parse::<u8>().is_ok());
+        is_list.then(|| field.split(',').count())
+    };
+    let lengths: Vec<_> = expression.split_whitespace().map(list_length).collect();
+    match lengths[..] {
+        [Some(minutes), Some(hours), _, _, _] | [Some(1), Some(minutes), Some(hours), _, _, _]
+            if minutes * hours <= MAX_FIXED_TIMES =>
+        {
+            FixedTimeRule::NoWildcard
         }
-        _ => return vec![expression.to_owned()],
-    };
-    let numbers = |field: &str| {
-        let numbers = field.split(',').map(|number| number.parse::<u8>().ok());
-        numbers.collect::<Option<Vec<_>>>()
-    };
-    let times = numbers(seconds).zip(numbers(minutes)).zip(numbers(hours));
-    let Some(((_, minutes), hours)) = times else {
-        return vec![expression.to_owned()];
-    };
-    if minutes.len() * hours.len() > MAX_FIXED_TIMES {
-        return vec![expression.to_owned()];
+        _ => FixedTimeRule::SingleValue,
     }
-    let rest = rest.join(" ");
-    let times = hours.iter().flat_map(|hour| {
-        let rest = &rest;
-        let of_hour = minutes.iter();
-        of_hour.map(move |minute| format!("{seconds} {minute} {hour} {rest}"))
-    });
-    times.collect()
 }
 
 fn to_ns(time: &ZonedDateTime) -> Option<i64> {
@@ -310,7 +295,14 @@ mod tests {
         assert_eq!(each, expected);
     }
 
-    /// The times of a list are fixed times, however many there are.
+    #[test]
+    fn ranges_follow_the_local_clock() {
+        let spring = ticks("30 2-3 * * *", "Europe/Berlin", "2026-03-28T23:00:00Z");
+        assert_eq!(spring, ["2026-03-29T01:30:00Z"]);
+        let autumn = ticks("30 2-3 * * *", "Europe/Berlin", "2026-10-24T23:00:00Z");
+        assert_eq!(autumn, ["2026-10-25T00:30:00Z", "2026-10-25T01:30:00Z"]);
+    }
+
     #[test]
     fn lists_of_hours_are_fixed_times() {
         for (cron, tick) in [
