@@ -165,8 +165,12 @@ async fn drain_releases_undelivered_tasks() {
 async fn rate_limited_queue_is_not_prefetched() {
     let server = Server::start().await;
     let mut api = server.api().await;
-    let limit = |amount: i64| json!({"queue": "q", "rateLimit": {"amount": amount, "per": 60}});
-    call(&server, "SetQueue", limit(100)).await;
+    let set_rate_limit = async |limit: Value| {
+        let request = json!({"queue": "q", "rateLimit": limit});
+        let response = call(&server, "SetQueue", request).await;
+        assert!(response.get("code").is_none(), "{response}");
+    };
+    set_rate_limit(json!({"amount": 100, "per": 60})).await;
     api.submit_tasks(vec![submit(); 10]).await.unwrap();
     let mut headers = Request::new(());
     headers.metadata_mut().insert("corndogs-prefetch", 5.into());
@@ -183,7 +187,7 @@ async fn rate_limited_queue_is_not_prefetched() {
     worker.complete(&worker.tasks[0].clone()).await;
     assert_eq!(worker.tasks.len(), 2);
 
-    call(&server, "SetQueue", limit(0)).await;
+    set_rate_limit(json!({})).await;
     worker.send(credit(8)).await;
     worker
         .receive_until("prefetched tasks", |worker| worker.tasks.len() == 8)
