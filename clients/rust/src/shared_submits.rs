@@ -25,6 +25,8 @@ const MAX_SUBMITS: usize = 100;
 const MAX_MESSAGE_BYTES: usize = 256 << 10;
 /// A larger submit is sent alone.
 const MAX_SUBMIT_BYTES: usize = 64 << 10;
+/// How long submits are sent alone after a gateway has rejected `SubmitEach`.
+const SHARE_AGAIN_AFTER: Duration = Duration::from_mins(5);
 
 /// The submits of a client and its clones.
 pub struct SharedSubmits {
@@ -39,6 +41,7 @@ struct Queue {
     bytes: usize,
     /// Identifies the message that the waiting submits will share.
     message: u64,
+    alone_until: Option<Instant>,
 }
 
 struct Waiting {
@@ -154,7 +157,8 @@ impl SharedSubmits {
             self.flush(queue);
             queue = self.lock();
         }
-        if queue.in_flight < MAX_IN_FLIGHT {
+        let is_rejected = queue.alone_until.is_some_and(|end| Instant::now() < end);
+        if queue.in_flight < MAX_IN_FLIGHT || is_rejected {
             return Err(self.begin_message(&mut queue));
         }
         let submit = KeyedSubmit {
@@ -215,8 +219,12 @@ impl SharedSubmits {
         let (submits, replies): (Vec<_>, Vec<_>) = parts.unzip();
         let node = self.nodes.preferred();
         let response = self.try_message(node, submits).await;
-        if response.is_ok() {
-            self.nodes.record_success(node);
+        match response.as_ref().map_err(Status::code) {
+            Ok(_) => self.nodes.record_success(node),
+            Err(Code::Unimplemented | Code::PermissionDenied) => {
+                self.lock().alone_until = Some(Instant::now() + SHARE_AGAIN_AFTER);
+            }
+            Err(_) => {}
         }
         drop(in_flight);
         let mut results = response.map(Vec::into_iter);
