@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use corndogs::proto::v1alpha1::*;
 use corndogs::version::NEWEST;
+use corndogs_engine::store::rows::group_key;
 use tonic::Code;
 
 use crate::common::cluster::Cluster;
@@ -140,7 +141,7 @@ async fn node_that_may_be_outdated_is_unavailable_instead_of_demanding_an_upgrad
     let mut cluster = Cluster::start_with(3, |setup| setup.env(HOLD, "10")).await;
     let request = PauseLimitRequest {
         name: "org".into(),
-        key: "(no key)".into(),
+        key: group_key::from_display("(no key)"),
         pause_for: 1,
         ..Default::default()
     };

@@ -16,7 +16,6 @@ use crate::store::history_size::LOG_NAMESPACE_MARK;
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{ExpiringKey, Task};
 use crate::store::{StoreError, View};
-use crate::version;
 
 /// The maximum size of a page's text.
 pub const PAGE_BYTES: usize = 4096;
@@ -207,17 +206,13 @@ impl StoredPage {
     ///
     /// # Errors
     /// If the page is corrupt.
-    pub fn to_deletion(
-        &self,
-        view: &dyn View,
-        ttl_s: u32,
-    ) -> Result<Option<RecordWrite>, StoreError> {
+    pub fn to_deletion(&self, ttl_s: u32) -> Result<Option<RecordWrite>, StoreError> {
         let page = decode(self.value.clone())?;
         let mut write = RecordWrite {
             key: self.key.clone(),
             ..RecordWrite::default()
         };
-        if page.number == 0 && view.has(version::LOG_OWNERS) {
+        if page.number == 0 {
             let mark = LogPage {
                 uuid: page.uuid,
                 is_deleted: true,

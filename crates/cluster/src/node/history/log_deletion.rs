@@ -35,7 +35,7 @@ impl Node {
             let last = self.read_local(|view| {
                 let mut pages = task_logs::scan(view, (namespace, prefix), &after, SCAN_PAGES)?;
                 for page in &pages {
-                    let Some(write) = page.to_deletion(view, self.log_retention_s())? else {
+                    let Some(write) = page.to_deletion(self.log_retention_s())? else {
                         continue;
                     };
                     writes.push(write);

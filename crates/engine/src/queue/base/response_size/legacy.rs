@@ -11,14 +11,8 @@ use crate::version;
 /// The length of a uuid in text form.
 const UUID_LEN: usize = 36;
 
-/// The most bytes by which a task can exceed the result of [`counted_bytes`] before [`version::ADDED_FIELD_SIZES`].
-const MAX_UNCOUNTED_BYTES: u64 = 600;
-/// The most bytes that the number of failed attempts adds, which is counted from [`version::STEP_FIELD_SIZES`] on.
-const MAX_FAILURES_BYTES: u64 = 12;
 /// The size of `is_lease_expired`, which every task with an error has.
 const EXPIRY_FIELD_BYTES: usize = 3;
-/// The most bytes that the fields of later versions add. They have this part of the reserve of those versions.
-const LATER_FIELDS_BYTES: u64 = 300;
 
 /// The encoded size of fields 1 to 34.
 fn response_bytes(task: &Task) -> u64 {
@@ -37,17 +31,6 @@ pub(super) fn counted_bytes(version: u32, task: &Task) -> u64 {
         }
         _ => response_bytes(task),
     }
-}
-
-pub(super) fn uncounted_bytes(version: u32) -> u64 {
-    let added = [
-        (version::ADDED_FIELD_SIZES, MAX_UNCOUNTED_BYTES),
-        (version::STEP_FIELD_SIZES, MAX_FAILURES_BYTES),
-        // The field can also lengthen the task's length prefix.
-        (version::EXPIRY_FIELD_SIZE, EXPIRY_FIELD_BYTES as u64 + 1),
-    ];
-    let uncounted = added.into_iter().filter(|(gate, _)| !gate.is_in(version));
-    LATER_FIELDS_BYTES + uncounted.map(|(_, bytes)| bytes).sum::<u64>()
 }
 
 /// The encoded size of fields 1 to 19.
@@ -224,15 +207,12 @@ mod tests {
         let earlier = 3;
         let counted = counted_bytes(earlier, &task);
         assert_eq!(counted, response_bytes(&before));
-        assert!(response_bytes(&task) <= counted + uncounted_bytes(earlier));
         assert_eq!(counted_bytes(4, &task), response_bytes(&task));
         let counted = response_bytes(&task);
         task.extras = task.extras.with(|extras| extras.failures = i64::MAX);
         assert_eq!(counted_bytes(4, &task), counted);
-        assert!(response_bytes(&task) <= counted + uncounted_bytes(4));
         task.extras.edit(|extras| extras.last_error = "e".into());
         assert!(counted_bytes(7, &task) < response_bytes(&task));
-        assert!(response_bytes(&task) <= counted_bytes(7, &task) + uncounted_bytes(7));
         assert_eq!(counted_bytes(8, &task), response_bytes(&task));
     }
 }

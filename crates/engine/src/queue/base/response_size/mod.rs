@@ -51,11 +51,3 @@ pub(crate) fn counted_bytes(version: u32, task: &Task) -> u64 {
     }
     response_bytes(task)
 }
-
-/// The most bytes by which a task can exceed the size that the given cluster version counts.
-pub fn uncounted_bytes(version: u32) -> u64 {
-    match version::RESERVED_FIELD_SIZES.is_in(version) {
-        true => 0,
-        false => legacy::uncounted_bytes(version),
-    }
-}
