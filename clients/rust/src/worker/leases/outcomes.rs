@@ -133,6 +133,18 @@ impl HeldTask {
             self.has_expired.load(Ordering::Relaxed)
                 || self.lease_start().elapsed() >= self.session.settings.lease
         };
+        // A worker that waits for its handlers also waits for their outcomes, until the grace period ends.
+        let (session, is_patient) = (&self.session, self.session.settings.waits_for_handlers);
+        let given_up = || async move {
+            match is_patient {
+                true => session.halted.cancelled().await,
+                false => self.interrupted().await,
+            }
+        };
+        let shutdown = match is_patient {
+            true => &session.halted,
+            false => &session.stopping,
+        };
         // Such a move is repeated unchanged, so that its idempotency key reveals whether it has taken effect.
         let mut may_have_moved = false;
         let mut requires_state = true;
@@ -146,8 +158,7 @@ impl HeldTask {
                 }
                 requires_state = false;
             }
-            let session = &self.session;
-            let sent = session.send_until(&self.task, act.clone(), self.interrupted());
+            let sent = session.send_until(&self.task, act.clone(), given_up());
             let Err(error) = sent.await else {
                 return Ok(());
             };
@@ -165,7 +176,7 @@ impl HeldTask {
             }
             let is_outage = matches!(error, Error::Unavailable { .. }) && !error.is_temporary();
             may_have_moved = is_outage && matches!(act, Act::Update(_));
-            if is_outage && !session.stopping.is_cancelled() {
+            if is_outage && !shutdown.is_cancelled() {
                 tokio::time::sleep(RESEND_DELAY).await;
             } else if !error.is_lost() || !has_expired() || !requires_state {
                 return Err(error);
