@@ -157,13 +157,14 @@ async fn become_ready(node: &Node, status: &GroupStatus, first_target: u64) {
     };
     node.clock.observe(replicated);
     // A single node raises even a version that it could serve, so that its first callers see the final one.
-    let must_raise = status.is_only_voter() || version_raise::obstacle(node).is_some();
-    if must_raise
+    let may_raise = status.is_only_voter() && health.write_rejection().is_none();
+    if (may_raise || version_raise::obstacle(node).is_some())
         && node.raft.is_leader()
-        && health.write_rejection().is_none()
         && let Err(why) = version_raise::advance(node).await
     {
         tracing::warn!("cannot raise the cluster version: {why}; will retry");
+        // This node's disk may be full.
+        node.transfer_leadership().await;
     }
     if let Some(why) = version_raise::obstacle(node) {
         set_catching_up(node, &why);

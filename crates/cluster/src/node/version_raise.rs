@@ -3,11 +3,16 @@
 //! A node replays, votes and replicates at any version, but serves only from [`version::OLDEST_SERVED`] on. The raise is
 //! a log entry, never an offline migration, because the logs of stopped nodes end at different entries.
 
+use std::time::Duration;
+
 use super::{Node, NodeError};
 use crate::proto::cluster;
 use crate::proto::durable::{Command, RaiseVersion, command::Kind};
 use crate::store::View;
 use corndogs_protocol::version::{self, OLDEST_SERVED};
+
+/// A leader whose disk is full may never store the entry.
+const RAISE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The leader's next step.
 #[derive(Debug, PartialEq, Eq)]
@@ -64,7 +69,9 @@ pub(super) async fn advance(node: &Node) -> Result<(), NodeError> {
     let Ok(_joining) = node.joining.try_lock() else {
         return Ok(());
     };
-    match plan(standing(node), &node.nodes().await) {
+    let members = node.raft.status().members;
+    let voters = members.iter().filter(|member| member.is_voter).count();
+    match plan(standing(node), &node.nodes().await, voters) {
         Plan::Raise(version) if version > node.version() => raise(node, version).await?,
         Plan::Yield(id) => node.transfer_leadership_to(Some(id)).await,
         Plan::Raise(_) | Plan::Wait => {}
@@ -72,7 +79,7 @@ pub(super) async fn advance(node: &Node) -> Result<(), NodeError> {
     Ok(())
 }
 
-fn plan(standing: Standing, members: &[cluster::Node]) -> Plan {
+fn plan(standing: Standing, members: &[cluster::Node], voters: usize) -> Plan {
     let responding = || members.iter().filter(|node| node.role != "unreachable");
     let Some(lowest) = responding().min_by_key(|node| node.agreed_version) else {
         return Plan::Wait;
@@ -83,7 +90,7 @@ fn plan(standing: Standing, members: &[cluster::Node]) -> Plan {
         (Standing::New, _) if lowest.agreed_version < OLDEST_SERVED => Plan::Wait,
         (_, count) if count == members.len() => Plan::Raise(lowest.agreed_version),
         // Nothing is served until the raise, so it must not depend on a member that is down.
-        (Standing::Outdated, count) if 2 * count > members.len() => Plan::Raise(OLDEST_SERVED),
+        (Standing::Outdated, count) if 2 * count > voters => Plan::Raise(OLDEST_SERVED),
         _ => Plan::Wait,
     }
 }
@@ -98,7 +105,11 @@ async fn raise(node: &Node, version: u32) -> Result<(), NodeError> {
         })),
         ..Command::default()
     };
-    node.proposer.propose(&command).await.map(drop)
+    let timeout = node.raft.timeout_scale().apply(RAISE_TIMEOUT);
+    let outcome = tokio::time::timeout(timeout, node.proposer.propose(&command)).await;
+    let outcome =
+        outcome.map_err(|_| NodeError::Unknown("the entry was not committed in time".into()))?;
+    outcome.map(drop)
 }
 
 #[cfg(test)]
@@ -119,21 +130,23 @@ mod tests {
     #[test]
     fn new_or_serving_cluster_needs_every_member() {
         for standing in [Standing::New, Standing::Served] {
-            let plan = |versions| plan(standing, &members(versions));
+            let plan = |versions| plan(standing, &members(versions), 3);
             assert_eq!(plan(&[Some(11), Some(11), Some(11)]), Plan::Raise(11));
             assert_eq!(plan(&[Some(11), Some(10), Some(11)]), Plan::Raise(10));
             assert_eq!(plan(&[Some(11), Some(11), None]), Plan::Wait);
         }
         let with_old_binary = members(&[Some(11), Some(11), Some(9)]);
-        assert_eq!(plan(Standing::New, &with_old_binary), Plan::Wait);
+        assert_eq!(plan(Standing::New, &with_old_binary, 3), Plan::Wait);
     }
 
     #[test]
     fn outdated_cluster_needs_a_majority_and_no_running_old_member() {
-        let plan = |versions| plan(Standing::Outdated, &members(versions));
+        let plan = |versions| plan(Standing::Outdated, &members(versions), 3);
         assert_eq!(plan(&[Some(11), Some(11), Some(11)]), Plan::Raise(11));
         assert_eq!(plan(&[Some(11), Some(11), None]), Plan::Raise(10));
         assert_eq!(plan(&[Some(11), None, None]), Plan::Wait);
+        // The fourth member is a learner.
+        assert_eq!(plan(&[Some(11), Some(11), None, None]), Plan::Raise(10));
         assert_eq!(plan(&[Some(11), Some(11), Some(9)]), Plan::Yield(3));
         // The first release reports no version.
         assert_eq!(plan(&[Some(11), Some(0), None]), Plan::Yield(2));
