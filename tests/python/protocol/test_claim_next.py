@@ -346,7 +346,6 @@ def retried(call: Callable[[], Any]) -> Any:
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     cluster = Cluster(tmp_path_factory.mktemp("cluster"))
     try:
-        for port in cluster.ports:
         yield cluster
     finally:
         for node in list(cluster.processes):
