@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::{Node, version_raise};
+use super::{Node, versions};
 use crate::raft::member_id::MemberId;
 use crate::raft::network::handshake::MembershipStatus;
 use crate::raft::{ChangeFailure, GroupStatus, Leadership, Member};
@@ -53,7 +53,7 @@ pub async fn run(node: Node) {
             continue;
         }
         if turn.is_multiple_of(SLOW_CHECK_TICKS) && node.health.accepts_all_writes() {
-            let raised = version_raise::advance(&node).await;
+            let raised = versions::advance(&node).await;
             versions.warn_if_changed("cannot raise the cluster version", raised);
         }
         if turn.is_multiple_of(SLOW_CHECK_TICKS) {

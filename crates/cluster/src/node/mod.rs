@@ -46,8 +46,7 @@ mod sweep;
 mod task_progress;
 mod time_limits;
 mod timers;
-mod version_gate;
-mod version_raise;
+mod versions;
 mod wait;
 
 use crate::clock::Clock;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::health::Health;
-use super::{Node, scrub, version_raise};
+use super::{Node, scrub, versions};
 use crate::clock;
 use crate::raft::network::gate::replaced_message;
 use crate::raft::pending_batches::BatchFailure;
@@ -128,7 +128,7 @@ async fn become_ready(node: &Node, status: &GroupStatus, first_target: u64) {
         return;
     }
     // The leader may run a release whose responses to the following steps this one cannot read.
-    if let Some(why) = version_raise::outdated_reason(node).filter(|_| !node.raft.is_leader()) {
+    if let Some(why) = versions::outdated_reason(node).filter(|_| !node.raft.is_leader()) {
         set_catching_up(node, &why);
         return;
     }
@@ -158,15 +158,15 @@ async fn become_ready(node: &Node, status: &GroupStatus, first_target: u64) {
     node.clock.observe(replicated);
     // A single node raises even a version that it could serve, so that its first callers see the final one.
     let may_raise = status.is_only_voter() && health.write_rejection().is_none();
-    if (may_raise || version_raise::obstacle(node).is_some())
+    if (may_raise || versions::obstacle(node).is_some())
         && node.raft.is_leader()
-        && let Err(why) = version_raise::advance(node).await
+        && let Err(why) = versions::advance(node).await
     {
         tracing::warn!("cannot raise the cluster version: {why}; will retry");
         // This node's disk may be full.
         node.transfer_leadership().await;
     }
-    if let Some(why) = version_raise::obstacle(node) {
+    if let Some(why) = versions::obstacle(node) {
         set_catching_up(node, &why);
         return;
     }

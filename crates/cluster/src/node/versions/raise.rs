@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{Node, NodeError};
+use crate::node::{Node, NodeError};
 use crate::proto::cluster;
 use crate::proto::durable::{Command, RaiseVersion, command::Kind};
 use crate::store::View;
@@ -43,7 +43,7 @@ fn standing(node: &Node) -> Standing {
 }
 
 /// Why this node must not serve, if its data is of a version that it only replays.
-pub(super) fn outdated_reason(node: &Node) -> Option<String> {
+pub(in crate::node) fn outdated_reason(node: &Node) -> Option<String> {
     (standing(node) == Standing::Outdated).then(|| {
         format!(
             "the cluster version is {}, and this release serves only from version {OLDEST_SERVED}; stop every node that runs a release before 0.7.0 or has a lower --hold-version, and start it with this release",
@@ -53,7 +53,7 @@ pub(super) fn outdated_reason(node: &Node) -> Option<String> {
 }
 
 /// Why the cluster version doesn't allow this node to serve.
-pub(super) fn obstacle(node: &Node) -> Option<String> {
+pub(in crate::node) fn obstacle(node: &Node) -> Option<String> {
     let new = "waiting for all members of the new cluster to agree on a cluster version; start each of them with this release";
     match standing(node) {
         Standing::New => Some(new.into()),
@@ -62,7 +62,7 @@ pub(super) fn obstacle(node: &Node) -> Option<String> {
 }
 
 /// Takes the next step toward a higher version. This node must be the leader, but needs not be ready.
-pub(super) async fn advance(node: &Node) -> Result<(), NodeError> {
+pub(in crate::node) async fn advance(node: &Node) -> Result<(), NodeError> {
     if node.agreed_version <= node.version() {
         return Ok(());
     }

@@ -1,7 +1,7 @@
 //! Rejects features that an older binary would silently ignore, until the cluster version shows that all members
 //! support them.
 
-use super::{Node, NodeError};
+use crate::node::{Node, NodeError};
 use crate::proto::durable::{Command, command::Kind};
 use crate::store::rows::group_key;
 use corndogs_protocol::queue_settings::SCALARS;
@@ -27,7 +27,7 @@ impl Node {
     }
 
     /// Rejects commands that some members may not support.
-    pub(super) fn check_version(&self, commands: &[Command]) -> Result<(), NodeError> {
+    pub(in crate::node) fn check_version(&self, commands: &[Command]) -> Result<(), NodeError> {
         let kinds = commands.iter().flat_map(|command| &command.kind);
         let mut required = kinds.filter_map(requirement);
         let Some((feature, Gate { since })) = required.find(|(_, gate)| !self.has(*gate)) else {
