@@ -322,7 +322,7 @@ async fn assert_stays_right(mut server: Server, new: &Task) {
     let mut api = server.api().await;
     let task = api.submit(submit("after")).await.unwrap();
     assert!(off_s(task.submit_time).abs() < 60 && task.submit_time > new.submit_time);
-    let line = "figures --since 1h --format json";
+    let line = "stats queues --since 1h --format json";
     let figures: serde_json::Value = serde_json::from_str(&done(&server, line).await).unwrap();
     let lines = figures["lines"].as_array().unwrap().iter();
     let submitted = lines.map(|line| line["events"]["submitted"].as_i64().unwrap_or(0));
