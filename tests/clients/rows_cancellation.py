@@ -167,6 +167,37 @@ def has_only_compensated(trial: Trial, worker: Adapter, uuid: str, calls: int) -
     assert "refund" in saved(worker, uuid)
 
 
+def release_after_a_caught_failure(trial: Trial, cancels_first: bool, **policy: int) -> None:
+    """A stopping worker must report the failure without beginning the next step."""
+    old = trial.worker(functions=FUNCTIONS, grace_s=600)
+    # A handler may learn of the shutdown only some steps after the log shows it.
+    steps = [{"do": "try", "steps": [effect(f"try-{number}", **policy)], "catch": {"step": []}} for number in range(100)]
+    uuid = trial.submit(saga(*steps), function="strict", maxAttempts=5)
+    respond(old, uuid, "try-0")
+    if cancels_first:
+        trial.call("CancelTask", uuid=uuid, queue=trial.queue)
+    old.process.terminate()
+    old.logs("stopping")
+    failed = 0
+    while old.process.poll() is None:
+        for prompt in old.of("prompt")[failed:]:
+            old.begin("respond", prompt=prompt["prompt"], error="declined")
+            failed += 1
+        until(lambda failed=failed: old.of("prompt")[failed:] or old.process.poll() is not None, "a further step or the exit")
+    assert sum("failure" in each for each in trial.call("GetSteps", uuid=uuid)["steps"]) == failed
+    if not cancels_first:
+        trial.call("CancelTask", uuid=uuid, queue=trial.queue)
+    has_only_compensated(trial, trial.worker(functions=FUNCTIONS), uuid, calls=0)
+
+
+def row_95_a_step_that_a_stopping_worker_skipped_does_not_begin_after_an_earlier_cancellation(trial: Trial) -> None:
+    release_after_a_caught_failure(trial, cancels_first=True, max_attempts=1)
+
+
+def row_95_a_step_that_a_stopping_worker_skipped_does_not_begin_after_a_later_cancellation(trial: Trial) -> None:
+    release_after_a_caught_failure(trial, cancels_first=False)
+
+
 def row_99_a_throttled_step_is_not_retried_after_a_cancellation(trial: Trial) -> None:
     worker = trial.worker(functions=FUNCTIONS)
     for policy in ({}, {"max_attempts": 3}):

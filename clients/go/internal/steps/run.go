@@ -30,7 +30,7 @@ func (o *Operation) Run(work Work) (step wire.Step, err error) {
 		case j.Halted() != nil:
 			err = j.Halted()
 		case j.Store.IsStopping() && !o.IsNested:
-			err = j.whileRunning(o.Name, func() error { return j.flush(o.Name, o.OnCancel) })
+			err = j.whileRunning(o.Name, func() error { return j.flush(o.Name) })
 			for len(j.running) > 0 {
 				j.changed.Wait()
 			}
@@ -84,12 +84,13 @@ func (j *Journal) write(request wire.SaveStep, onCancel string) (step wire.Step,
 	return step, j.CheckSource(step, wire.FromWorker)
 }
 
-// announce precedes a value without a function, whose place a cancellation may take.
+// announce begins a step, if the server needs to know. A cancellation may then take the step's place.
 func (j *Journal) announce(name, onCancel string) error {
-	if onCancel == "" {
-		return j.flush(name, onCancel)
+	caught := j.dueBefore(name)
+	if len(caught) == 0 && onCancel == "" {
+		return nil
 	}
-	return j.begin(wire.BeginStep{Name: name, OnCancel: onCancel, Caught: j.dueBefore(name)})
+	return j.begin(wire.BeginStep{Name: name, OnCancel: onCancel, Caught: caught})
 }
 
 // whileRunning delays suspensions.
@@ -147,16 +148,12 @@ func (j *Journal) dueBefore(name string) []wire.Caught {
 	return nil
 }
 
-// flush reports caught errors, without receiving a cancellation.
-func (j *Journal) flush(name, onCancel string) error {
-	caught := j.dueBefore(name)
-	if len(caught) == 0 {
-		return nil
+// flush reports the caught errors before a step that won't run. If it were begun, it would run despite a cancellation.
+func (j *Journal) flush(name string) error {
+	if caught := j.dueBefore(name); len(caught) > 0 {
+		j.poll(name, wire.Suspend{Caught: caught})
 	}
-	if onCancel != "" {
-		onCancel = wire.Defer
-	}
-	return j.begin(wire.BeginStep{Name: name, OnCancel: onCancel, Caught: caught})
+	return j.Halted()
 }
 
 func (j *Journal) begin(request wire.BeginStep) (err error) {

@@ -115,7 +115,7 @@ func (o *Operation) takeTurn() error {
 		case j.turnLeft() > 0:
 			o.awaitTurn()
 		case len(j.operations) > 1 && p.at > j.horizon:
-			j.poll(o.Name, nil)
+			j.poll(o.Name, wire.Suspend{})
 		default:
 			// Turns must not use up the time limit. Only reserved names count, which an endless loop cannot repeat.
 			if now := time.Now(); j.hasBranches && j.usedNames[o.Name] {

@@ -147,12 +147,11 @@ func (o *Operation) pollIfDue() {
 			each.blockedOn.wasPolled, opening = true, append(opening, each)
 		}
 	}
-	j.poll(o.Name, opening)
+	j.poll(o.Name, j.suspension(opening))
 }
 
-// poll opens the waits of these operations, and fetches the values of other writers.
-func (j *Journal) poll(name string, opening []*Operation) {
-	request := j.suspension(opening)
+// poll opens the request's waits, and fetches the values of other writers.
+func (j *Journal) poll(name string, request wire.Suspend) {
 	request.KeepsLease, request.Poll = true, &wire.StepPoll{FromNumber: j.horizon + 1}
 	for _, wait := range request.Waits {
 		j.openWaits[wait.Name] = true

@@ -219,10 +219,15 @@ class Journal:
         caught = self.errors.unreported()
         return caught if name not in self.names.stored or any(each.HasField("failure") for each in caught) else []
 
-    async def begin(self, name: str, blocks: bool, has_function: bool = True) -> None:
+    async def report_caught(self, name: str, blocks: bool) -> None:
+        """Reports the errors before a step that won't run. If it were begun, it would run despite a cancellation."""
+        while caught := await self.caught_before(name, blocks):
+            await self.confirmed(self.poll(caught=caught), blocks)
+
+    async def begin(self, name: str, blocks: bool) -> None:
         """Announces a step, if the server needs to know."""
-        caught, on_cancel = await self.caught_before(name, blocks), self.on_cancel(defers=not has_function)
-        if caught or (has_function and on_cancel != steps_pb2.ON_CANCEL_STOP):
+        caught, on_cancel = await self.caught_before(name, blocks), self.on_cancel()
+        if caught or on_cancel != steps_pb2.ON_CANCEL_STOP:
             request = BeginStepRequest(name=name, on_cancel=on_cancel, caught=caught)
             await self.confirmed(self.send(pb.WorkAct(begin_step=request)), blocks)
             if self.attempt.cancellation.is_requested:
@@ -290,7 +295,7 @@ class Journal:
         self._suspension = self._send_waits(pb.SuspendTaskRequest(waits=waits, wait_for_all=for_all))
         return self._suspension
 
-    def poll(self, waits: Sequence[pb.Wait] = ()) -> "Future[None]":
+    def poll(self, waits: Sequence[pb.Wait] = (), caught: Sequence[steps_pb2.CaughtError] = ()) -> "Future[None]":
         """Opens the waits, and fetches the values of other writers. Joins a call that is in progress instead."""
         with self.lock:
             if suspension := self.pending_suspension():
@@ -298,7 +303,8 @@ class Journal:
             if not self.is_polling:
                 self.is_polling = True
                 poll = steps_pb2.StepPoll(from_number=self.order.horizon + 1)
-                self._poll = self._send_waits(pb.SuspendTaskRequest(waits=waits, keeps_lease=True, poll=poll))
+                request = pb.SuspendTaskRequest(waits=waits, caught=caught, keeps_lease=True, poll=poll)
+                self._poll = self._send_waits(request)
             return self._poll
 
     def _send_waits(self, request: pb.SuspendTaskRequest) -> "Future[None]":

@@ -79,7 +79,7 @@ class StepRun:
             step_timeout.guard_nested(lambda: self._abandon(ended))
             if journal.attempt.cancellation.is_worker_stopping and not journal.enclosing_step:
                 # A caught failure must count, or its step would run once too often.
-                await journal.begin(self.name, self.blocks, has_function=False)
+                await journal.report_caught(self.name, self.blocks)
                 journal.interrupt("the worker is shutting down")
             if not self.blocks and not journal.enclosing_step:
                 await turns.let_replay_pass(journal)

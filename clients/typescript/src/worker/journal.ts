@@ -195,6 +195,12 @@ export class Journal {
     this.#merge(await this.#sendWithCaught({ kind: "beginStep", name, onCancel }, name, hasCaught));
   }
 
+  /** Reports the errors before a step that won't run. If it were begun, it would run despite a cancellation. */
+  async reportCaught(name: string): Promise<void> {
+    await this.#letErrorsPropagate(name);
+    await this.#poll([], true);
+  }
+
   /** Returns the stored step, which is an earlier one if the name already had a value. */
   async save(step: wire.SaveStep, isOptional = step.isMarker): Promise<wire.Step> {
     const request = { ...step, hasDiverged: this.#hasDiverged() || undefined };
@@ -232,13 +238,16 @@ export class Journal {
 
   /** Opens the waits, and fetches the values of other writers. */
   poll(waits: wire.Wait[]): Promise<void> {
-    return this.hold("poll", async () => {
-      const { horizon, latest } = this.order;
-      const steps = await this.#sendWaits({ waits, waitForAll: false, keepsLease: true, poll: { fromNumber: horizon + 1 } });
-      this.#merge(steps.filter(({ name }) => !this.isFinal(name)));
-      // The response may be truncated, but not to nothing.
-      this.order.advance(steps.map(numberOf).at(-1) ?? latest);
-    });
+    return this.hold("poll", () => this.#poll(waits));
+  }
+
+  async #poll(waits: wire.Wait[], reportsCaught = false): Promise<void> {
+    const { horizon, latest } = this.order;
+    const request = { waits, waitForAll: false, keepsLease: true, poll: { fromNumber: horizon + 1 } };
+    const steps = await this.#sendWaits(request, reportsCaught);
+    this.#merge(steps.filter(({ name }) => !this.isFinal(name)));
+    // The response may be truncated, but not to nothing.
+    this.order.advance(steps.map(numberOf).at(-1) ?? latest);
   }
 
   /** Halts the journal, unless the server already has the values. */
@@ -280,9 +289,9 @@ export class Journal {
     return { order: this.order.hasBranches ? "STEP_ORDER_CONCURRENT" : "STEP_ORDER_SEQUENTIAL" };
   }
 
-  async #sendWaits(request: wire.Suspend): Promise<wire.Step[]> {
+  async #sendWaits(request: wire.Suspend, reportsCaught = false): Promise<wire.Step[]> {
     const names = request.waits.map(({ name }) => name);
-    const hasCaught = this.#hasCaught(names.some((name) => !this.has(name)));
+    const hasCaught = this.#hasCaught(reportsCaught || names.some((name) => !this.has(name)));
     const steps = await this.#sendWithCaught(
       { kind: "suspend", ...request, ...this.#orderField() },
       names[0] ?? "poll",

@@ -258,11 +258,13 @@ export class Steps {
     if (this.#mustRun(name)) journal.makeRoom(name);
     // A nested step is part of work that has already begun.
     if (this.#mustRun(name) && !this.running) {
-      const isStopping = journal.context.stopping.aborted;
-      if (isStopping) journal.pendingRelease ??= new Suspended(`step ${name}: the worker is stopping; rethrow this error`);
-      // A release must not lose a failure that the handler has caught.
-      if (!isStopping || journal.errors.hasUnsaved) await journal.begin(name, this.onCancel());
-      if (isStopping) return "stopping";
+      if (journal.context.stopping.aborted) {
+        journal.pendingRelease ??= new Suspended(`step ${name}: the worker is stopping; rethrow this error`);
+        // A release must not lose a failure that the handler has caught.
+        if (journal.errors.hasUnsaved) await journal.reportCaught(name);
+        return "stopping";
+      }
+      await journal.begin(name, this.onCancel());
       journal.throwIfHalted();
     }
     if (this.#mustRun(name)) await this.#run(call);

@@ -139,7 +139,11 @@ impl Journal {
     }
 
     /// Opens the waits, and fetches the values of other writers.
-    async fn poll(&self, name: &str, mut request: SuspendTaskRequest) -> Result<(), Error> {
+    pub(super) async fn poll(
+        &self,
+        name: &str,
+        mut request: SuspendTaskRequest,
+    ) -> Result<(), Error> {
         let known = self.state().ledger.order.next_number();
         let from_number = self.state().ledger.order.horizon as u32;
         (request.keeps_lease, request.poll) = (true, Some(StepPoll { from_number }));

@@ -16,7 +16,7 @@ use crate::convert::truncate_utf8;
 use crate::failure::MAX_MESSAGE_BYTES;
 use crate::proto::{
     BeginStepRequest, CaughtError, OnCancel, SaveStepRequest, Step, StepFailure, StepOrder,
-    StepRetry, Wait,
+    StepRetry, SuspendTaskRequest, Wait,
 };
 use crate::steps::ledger::{Uncaught, failures, unrecognized_marker};
 use crate::steps::roster::Phase;
@@ -164,7 +164,7 @@ impl Journal {
         // The backoff has ended without a suspension, but only another run can call the function again.
         let work = work.ok_or_else(|| self.stop(Halt::Released))?;
         if self.stopping.is_cancelled() && current_step().is_none() {
-            self.begin(name, OnCancel::Stop).await?;
+            self.report_caught(name).await?;
             return Err(self.stop(Halt::Released));
         }
         let _running = self.mark_running(name)?;
@@ -223,31 +223,46 @@ impl Journal {
         }))
     }
 
+    /// The errors that must be durable before this step begins.
+    fn caught_before(&self, name: &str) -> Vec<CaughtError> {
+        let mut state = self.state();
+        let ledger = &mut state.ledger;
+        ledger.unreported.remove(name);
+        let has_unsaved = ledger
+            .unreported
+            .values()
+            .any(|each| each.failure.is_some());
+        let is_due = has_unsaved || !ledger.knows(name);
+        ledger
+            .unreported
+            .values()
+            .filter(|_| is_due)
+            .cloned()
+            .collect()
+    }
+
+    /// Reports the errors before a step that won't run. If it were begun, it would run despite a cancellation.
+    async fn report_caught(&self, name: &str) -> Result<(), Error> {
+        let caught = self.caught_before(name);
+        if caught.is_empty() {
+            return Ok(());
+        }
+        let request = SuspendTaskRequest {
+            caught,
+            ..Default::default()
+        };
+        self.poll(name, request).await
+    }
+
     /// Makes the caught errors durable before a step begins. With `Stop`, nothing is sent unless there are some.
     async fn begin(&self, name: &str, on_cancel: OnCancel) -> Result<(), Error> {
-        let caught: Vec<_> = {
-            let ledger = &mut self.state().ledger;
-            ledger.unreported.remove(name);
-            let has_unsaved = ledger
-                .unreported
-                .values()
-                .any(|each| each.failure.is_some());
-            let is_due = has_unsaved || !ledger.knows(name);
-            ledger
-                .unreported
-                .values()
-                .filter(|_| is_due)
-                .cloned()
-                .collect()
-        };
+        let caught = self.caught_before(name);
         if caught.is_empty() && on_cancel == OnCancel::Stop {
             return Ok(());
         }
         let request = BeginStepRequest {
             name: name.to_owned(),
-            on_cancel: self
-                .on_cancel(matches!(on_cancel, OnCancel::Stop | OnCancel::Defer))
-                .into(),
+            on_cancel: on_cancel.into(),
             caught: caught.clone(),
             ..Default::default()
         };
