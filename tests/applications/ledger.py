@@ -108,4 +108,6 @@ class Ledger:
     """The scaler's responses while one worker was busy, if any number of waiting tasks needs one more."""
     disturbances: list[tuple[float, float]] = field(default_factory=list)
     """The periods in which no progress is expected."""
+    probes: list[float] = field(default_factory=list)
+    """When each of the suite's consecutive writes ended. They show how fast the machine was."""
     closed_at: float = math.inf

@@ -2,6 +2,7 @@
 
 import math
 import statistics
+from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
@@ -9,6 +10,8 @@ from ledger import CLOCK_S, Display, Ledger, Process, Run
 
 # The suite's tolerances.
 IDLE_S, DISPLAY_S, STEP_S = 5, 3, 0.25
+# A slot's next task needs several round trips, each of which takes longer on a busy machine.
+IDLE_PROBES = 10
 # The manual's promises.
 ABANDON_S, EXIT_S, SAME_WORKER_S = 5, 3, 35
 # The ledger identifies a replaced payload by its run time.
@@ -104,10 +107,17 @@ class Progress:
             if self.settings.is_ordered and since < self.withdrawn_at(uuid):
                 used[task.key] += not any(self.has_succeeded(run) and run.stop <= since for run in self.runs_of[uuid])
 
+    def idle_deadline(self, since: float) -> float:
+        """When a slot that became idle at this time must have a task."""
+        probes = self.ledger.probes
+        # The first of the later probes may have begun earlier.
+        last = bisect_right(probes, since) + IDLE_PROBES
+        return max(since + IDLE_S, probes[last]) if last < len(probes) else math.inf
+
     def idle_slots(self) -> Violations:
         since = min((task.submitted_at for task in self.ledger.tasks.values()), default=math.inf)
-        while since + IDLE_S <= self.ledger.closed_at:
-            until, longest = since + IDLE_S, None
+        while (until := self.idle_deadline(since)) <= self.ledger.closed_at:
+            longest = None
             while until <= self.ledger.closed_at and (stall := self.stall(since, until)):
                 until, longest = until + 1, stall
             if longest:

@@ -8,6 +8,7 @@ import sys
 import threading
 import time
 import traceback
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -17,7 +18,7 @@ sys.path += [str(ROOT / path) for path in ("tests/clients", "tests/python/suppor
 import sagas  # noqa: E402
 import scenario  # noqa: E402
 import situations  # noqa: E402
-from application import Application  # noqa: E402
+from application import Application, call  # noqa: E402
 from checker import Checker  # noqa: E402
 from harness import ADAPTERS  # noqa: E402
 from plan import RUNTIMES, make_plan, server_fault  # noqa: E402
@@ -27,6 +28,7 @@ from sidekiq import HAS_RUBY  # noqa: E402
 from skips import IS_CI  # noqa: E402
 
 SETTLE_S = 3
+PROBE_PAUSE_S = 0.25
 SAGA_INTERVAL = 4
 SITUATION_INTERVAL = 2
 
@@ -56,13 +58,23 @@ def run_application(app: Application, all_ready: threading.Barrier) -> list[str]
         return [traceback.format_exc()]
 
 
+def probe(apps: list[Application], is_over: Callable[[], bool]) -> None:
+    """Measures replicated writes, beside the workers' and independently of them."""
+    while not is_over():
+        call(apps[0].cluster, "SubmitTask", queue="probe", uniqueKey="probe", uniqueMode="UNIQUE_MODE_REPLACE")
+        for app in apps:
+            app.ledger.probes.append(time.time())
+        time.sleep(PROBE_PAUSE_S)
+
+
 def run_together(title: str, apps: list[Application], fault: str | None = None) -> bool:
     """Returns whether all checks passed. Otherwise, the logs stay in the applications' directory."""
     cluster, home = apps[0].cluster, apps[0].home
     home.mkdir()
     began, all_ready = time.monotonic(), threading.Barrier(len(apps) + 1)
-    with ThreadPoolExecutor(len(apps)) as pool:
+    with ThreadPoolExecutor(len(apps) + 1) as pool:
         results = [pool.submit(run_application, app, all_ready) for app in apps]
+        probing = pool.submit(probe, apps, lambda: all(each.done() for each in results))
         try:
             all_ready.wait()
             if fault:
@@ -73,6 +85,7 @@ def run_together(title: str, apps: list[Application], fault: str | None = None) 
                     app.record_fault(disturbed_at)
         except threading.BrokenBarrierError:
             pass
+    probing.result()
 
     lines = [f"  {app.plan}: {text}" for app, found in zip(apps, results, strict=True) for text in found.result()]
     handlers = sum(len(app.runs()) for app in apps)

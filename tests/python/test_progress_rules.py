@@ -12,12 +12,16 @@ from ledger import Display, Ledger, Operation, Process, Run, Settings, Slots, Ta
 from progress import Progress
 
 
+def probes_every(period_s):
+    return [number * period_s for number in range(int(30 / period_s) + 1)]
+
+
 def ledger_of(*runs, key="", slots=1, **settings):
     """One worker for 30 seconds. Each run is a task, which was submitted at 0, with its start and its end."""
     worker = Process("worker", ready_at=0)
     tasks = {uuid: Task(0, key) for uuid, _, _ in runs}
     started = [Run(uuid, 1, worker, start, stop, stop < math.inf) for uuid, start, stop in runs if start < math.inf]
-    return Ledger(Settings(slots, **settings), [worker], tasks, started, closed_at=30)
+    return Ledger(Settings(slots, **settings), [worker], tasks, started, probes=probes_every(0.25), closed_at=30)
 
 
 def broken(ledger):
@@ -41,6 +45,15 @@ def test_gaps_between_short_runs_are_not_idle():
 def test_disturbance_excuses_only_its_own_period(end, expected):
     ledger = ledger_of(("a", 20, 21))
     ledger.disturbances.append((0, end))
+    assert broken(ledger) == expected
+
+
+@pytest.mark.parametrize(
+    ("period_s", "gap_s", "expected"), [(0.25, 4.5, []), (0.25, 5.7, ["idle slot"]), (1.5, 5.7, []), (1.5, 20, ["idle slot"])]
+)
+def test_slow_machine_prolongs_the_permitted_idle_time_in_proportion(period_s, gap_s, expected):
+    ledger = ledger_of(("a", 0, 1), ("b", 1 + gap_s, 2 + gap_s))
+    ledger.probes = probes_every(period_s)
     assert broken(ledger) == expected
 
 
