@@ -160,6 +160,7 @@ gates! {
     11 RESULT_MARKS "A completed task records that it had a result, so that its expiry can be reported."
     11 ERROR_DELETION "Deleting a task's logs also erases its errors."
     11 PROTECTED_PAUSES "A declaration of a schedule that names no source keeps the pause of an operator or a file."
+    11 READ_MARKS "A move that keeps the steps marks the signals that its handler has read, so that they never count as unread."
     11 TICK_DEADLINES "The start deadline of a schedule's task counts from its tick, and a tick that has missed it is skipped."
 }
 

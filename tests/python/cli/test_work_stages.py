@@ -65,6 +65,17 @@ def test_move_reports_usage_and_clears_steps(cli, server):
     assert (task["used"], task["step_count"]) == ({"tokens": 12}, 0)
 
 
+def test_move_passes_on_only_the_signals_that_no_stage_has_read(cli, server):
+    uuid, node = submit(cli), Node(server.port)
+    for name in ["approval", "address"]:
+        node.call("SignalTask", uuid=uuid, name=name)
+    node.call("GetNextTask", queue="orders", currentState="new")
+    node.call("UpdateTask", uuid=uuid, attempt=1, newState="approved", readSignals={"names": ["approval"]})
+    with work(cli, "orders", "true", "--state", "approved", "--next-state", "paid"):
+        reaches(cli, uuid, "paid")
+    assert [step["name"] for step in node.call("GetSteps", uuid=uuid)["steps"]] == ["address"]
+
+
 @pytest.mark.parametrize(("next_state", "state", "is_kept"), [("paid", "paid", False), ("", "dead", True)])
 def test_log_of_failed_attempts_excludes_a_move(cli, next_state, state, is_kept):
     uuid = submit(cli)

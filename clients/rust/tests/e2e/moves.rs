@@ -82,6 +82,30 @@ async fn steps_stay_unless_cleared_and_an_undecided_worker_warns_once() {
 }
 
 #[tokio::test]
+async fn clearing_move_deletes_a_signal_that_an_earlier_stage_has_read_and_keeps_an_unread_one() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let uuid = submit(&client).await;
+    for name in ["approval", "address"] {
+        client.signal(uuid, name, &true).await.unwrap();
+    }
+    let approve = |job: Job| async move {
+        job.wait::<bool>("approval", None).await?;
+        Ok::<_, Error>(Outcome::Move(Update::to("paid").keep_steps()))
+    };
+    let stop = async { assert_eq!(reaches(&client, uuid, "paid").await.step_count, 2) };
+    worker(&client).run_until(stop, approve).await.unwrap();
+
+    let pack = |_| async { Ok::<_, Error>(Outcome::Move(Update::to("packed").clear_steps())) };
+    let stop = async { drop(reaches(&client, uuid, "packed").await) };
+    let packer = worker(&client).state("paid");
+    packer.run_until(stop, pack).await.unwrap();
+    let steps = client.steps(uuid).await.unwrap().steps;
+    let names: Vec<&str> = steps.iter().map(|step| step.name.as_str()).collect();
+    assert_eq!(names, ["address"]);
+}
+
+#[tokio::test]
 async fn bulk_operation_by_stage_changes_only_that_stage() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();

@@ -23,7 +23,7 @@ impl HeldTask {
         }
 
         (request.used, request.handler) = (self.job.used.totals(), self.run.final_report());
-        request.read_signals = journal.read_signals(true).filter(|_| request.clear_steps);
+        request.read_signals = journal.read_signals(request.clear_steps);
 
         let is_dead = request.new_state == "dead";
         if clears_steps.is_none() && !is_dead && journal.has_values() {

@@ -34,7 +34,7 @@ pub(crate) fn clear(
         if step.details.is_published {
             values.push(step);
         } else if matches!(step.source, StepSource::Signal { .. })
-            && handover::is_unread(&step, editor.task.attempt, read)
+            && handover::is_unread(view, &step, editor.task.attempt, read)
         {
             // The next handler may reach it after any of its own steps.
             step.details = ValueDetails::default();

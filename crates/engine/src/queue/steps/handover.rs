@@ -83,7 +83,7 @@ pub(crate) fn pass_on(
     let mut state = ended.extras.step_state.clone().unwrap_or_default();
     let mut signals = list_signals(view, ended)?;
     let had_signals = !signals.is_empty();
-    signals.retain(|signal| is_unread(signal, ended.attempt, read));
+    signals.retain(|signal| is_unread(view, signal, ended.attempt, read));
 
     let mut changes = Vec::new();
     if let Some(heir) = heir {
@@ -102,9 +102,43 @@ pub(crate) fn pass_on(
     Ok(changes)
 }
 
-/// Whether the handler that ended with this attempt has left a signal unread.
-pub(super) fn is_unread(signal: &StepValue, attempt: i64, read: Option<&ReadSignals>) -> bool {
+/// Marks the signals that a stage has read but keeps, because a later stage reports only those that it reads itself.
+pub(crate) fn mark_read(
+    view: &impl View,
+    task: Task,
+    read: &ReadSignals,
+) -> Result<(Task, Vec<Change>), StoreError> {
+    if read.names.is_empty() || task.extras.steps.is_none() || !view.has(version::READ_MARKS) {
+        return Ok((task, Vec::new()));
+    }
+    let mut editor = StepEditor::new(view, Arc::new(task));
+    for name in &read.names {
+        if let Some(StepRow::Written(mut step)) = editor.get(name)?
+            && matches!(step.source, StepSource::Signal { .. })
+        {
+            step.details.is_handled = true;
+            editor.put(StepRow::Written(step))?;
+        }
+    }
+    Ok(editor.into_parts())
+}
+
+/// Whether a value is a signal that an earlier stage has read.
+pub(super) fn is_marked_read(view: &impl View, step: &StepValue) -> bool {
+    step.details.is_handled
+        && matches!(step.source, StepSource::Signal { .. })
+        && view.has(version::READ_MARKS)
+}
+
+/// Whether a signal is still unread after the handler that ended with this attempt.
+pub(super) fn is_unread(
+    view: &impl View,
+    signal: &StepValue,
+    attempt: i64,
+    read: Option<&ReadSignals>,
+) -> bool {
     match read {
+        _ if is_marked_read(view, signal) => false,
         Some(read) => read.names.iter().all(|name| **name != *signal.name),
         None => signal.attempt == attempt && !signal.details.was_awaited,
     }

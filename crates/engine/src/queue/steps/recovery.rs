@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::children::{self, ChildOperation, ChildOperationKind};
 use super::editor::StepEditor;
-use super::rows;
+use super::{handover, rows};
 use crate::queue::TaskRow;
 use crate::queue::base::interned_names;
 use crate::store::rows::{
@@ -328,7 +328,7 @@ impl DroppedSteps {
             {
                 has_cancellation |= step.source == StepSource::Canceled;
                 // Dropping a compensation must not make its cause look unhandled.
-                has_handled |= step.details.is_handled
+                has_handled |= step.details.is_handled && !handover::is_marked_read(view, &step)
                     || step.source.is_failure() && infer_handled(&mut editor, &step, &rows)?;
             }
         }

@@ -14,7 +14,7 @@ use crate::queue::limits::consumption;
 use crate::queue::maintenance::{delayed, lost_values};
 use crate::queue::rules::cancellation::{self, CancelOptions};
 use crate::queue::rules::{declined, return_state, stage, transition, unique_keys};
-use crate::queue::steps::clear;
+use crate::queue::steps::{clear, handover};
 use crate::queue::{Outcome, Rejection, TaskRow};
 use crate::store::rows::{CachedHash, Task, TransitionKind};
 use crate::store::{Change, StoreError, View};
@@ -141,6 +141,8 @@ fn hand_over(
             .edit(|extras| extras.cancellation.is_handled = false);
     } else if clears_steps {
         (after, changes) = clear::clear(view, after, update.read_signals.as_ref())?;
+    } else if ends_stage && let Some(read) = &update.read_signals {
+        (after, changes) = handover::mark_read(view, after, read)?;
     }
 
     let after = Arc::new(after);

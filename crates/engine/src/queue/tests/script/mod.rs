@@ -189,6 +189,7 @@ scripts!(
     set_clock,
     stage_moves,
     stage_order,
+    stage_signals,
     stage_steps,
     stages,
     steps_cancel,

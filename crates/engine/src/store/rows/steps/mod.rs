@@ -222,7 +222,7 @@ pub struct ValueDetails {
     pub began: Option<u32>,
     /// Whether the task has waited for the name.
     pub was_awaited: bool,
-    /// Whether the handler has continued after this failure or timeout.
+    /// Whether the handler has continued after this failure or timeout, or an earlier stage has read this signal.
     pub is_handled: bool,
     /// Whether the client saved it for its own use.
     pub is_marker: bool,
