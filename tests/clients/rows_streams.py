@@ -1,5 +1,6 @@
 """Rows of the contract about the way between a worker and its server. The longest come first."""
 
+import threading
 import time
 from uuid import uuid4
 
@@ -125,6 +126,19 @@ def row_15_without_streams_it_goes_on_with_calls(trial):
     trial.worker(gate.address)
     for _ in range(2):
         trial.ends(trial.submit())
+
+
+@needs("polling")
+def row_15_a_worker_polls_behind_a_proxy_that_buffers_requests(trial):
+    gate, has_ended = trial.gate(), threading.Event()
+    trial.callback(has_ended.set)
+    # Such a proxy waits for the end of the request, which a stream never reaches.
+    gate.refuse = lambda call: StatusCode.UNAVAILABLE if call.method == "Work" and has_ended.wait() else None
+    trial.worker(gate.address)
+    trial.ends(trial.submit())
+
+
+row_15_a_worker_polls_behind_a_proxy_that_buffers_requests.clients = {"rust", "cli"}
 
 
 @needs("stream")

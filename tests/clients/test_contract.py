@@ -84,6 +84,7 @@ SLOW_ROWS = {
     rows_rejections.row_68_a_running_worker_survives_any_status,
     rows_streams.row_03_a_silent_link_is_left,
     rows_streams.row_14_a_silent_node_is_left,
+    rows_streams.row_15_a_worker_polls_behind_a_proxy_that_buffers_requests,
     rows_streams.row_16_a_later_refusal_is_said_and_passes,
     rows_task_logs.row_103_the_last_progress_outlasts_a_failover_without_a_stream,
     rows_tasks.row_11_blocked_worker_releases_tasks_in_transit,

@@ -5,7 +5,9 @@ import subprocess
 
 import pytest
 from servers import BINARY, environment
+from test_cli import Cli
 from test_cli_incidents import until
+from test_limits import work
 from test_on_call import Node
 
 
@@ -43,3 +45,21 @@ def test_program_that_finishes_while_its_worker_is_paused_completes_its_task(nod
             until(lambda: state() == "completed")
         finally:
             worker.kill()
+
+
+def test_graceful_shutdown_resends_a_success_that_is_still_rejected_after_its_lease(server):
+    node = Node(server.port)
+    node.call("SetQueue", queue="mail", maxWaiting=1)
+    blocker, uuid = node.submit("mail"), node.submit("q", maxAttempts=1)
+    script = """echo '{"next_task": {"queue": "mail"}}' > "$CORNDOGS_TASK_REPORT" """
+    with work(Cli(server.port), "q", script, "--lease", "2s") as worker:
+        assert any(b"retrying operations that were rejected" in line for line in worker.stderr)
+        worker.send_signal(signal.SIGSTOP)
+        until(lambda: node.call("GetTask", uuid=uuid)["task"]["currentState"] == "dead")
+        worker.terminate()
+        worker.send_signal(signal.SIGCONT)
+        with pytest.raises(subprocess.TimeoutExpired):
+            worker.wait(1)
+        node.call("CancelTask", uuid=blocker)
+        assert b"stopped: 1 completed, 0 failed" in worker.stderr.read()
+    assert node.call("GetTask", uuid=uuid)["task"]["currentState"] == "completed"

@@ -29,6 +29,9 @@ pub use summary::Summary;
 
 /// The minimum lease duration, because the server counts in seconds.
 const MIN_LEASE: Duration = Duration::from_secs(1);
+/// The minimum exceeds the ten seconds after which a healthy server sends a keepalive message.
+const IDLE_TIMEOUT_RANGE: (Duration, Duration) =
+    (Duration::from_secs(15), Duration::from_secs(3600));
 /// The maximum number of tasks that a worker holds for its batches, and of those that it prefetches.
 const MAX_HELD: u32 = 10_000;
 const MAX_LINGER: Duration = Duration::from_secs(86_400);
@@ -48,6 +51,7 @@ struct Settings {
     linger: Duration,
     lease: Duration,
     grace: Duration,
+    idle_timeout: Duration,
     retry_delay: Option<Duration>,
     max_attempts: u32,
     time_limit: Option<Duration>,
@@ -116,6 +120,7 @@ impl Worker {
             batch_size: 1,
             lease: Duration::from_secs(30),
             grace: Duration::from_secs(10),
+            idle_timeout: Duration::from_secs(30),
             client_name: concat!("rust/", env!("CARGO_PKG_VERSION")),
             ..Settings::default()
         };
@@ -203,6 +208,12 @@ impl Worker {
         self
     }
 
+    /// How long the stream may be silent before the worker tries another node, from 15 s to an hour. The default is 30 s.
+    pub fn idle_timeout(mut self, timeout: Duration) -> Self {
+        self.settings.idle_timeout = timeout.clamp(IDLE_TIMEOUT_RANGE.0, IDLE_TIMEOUT_RANGE.1);
+        self
+    }
+
     /// How long handlers may continue after a shutdown starts, or after their lease is lost. The default is 10 s.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.settings.grace = grace;
@@ -218,8 +229,8 @@ impl Worker {
     /// Waits for a handler after [`Job::cancelled`], instead of aborting or abandoning it, and reports its outcome. This
     /// suits handlers that have to stop a subprocess. One that has stopped early must return [`Outcome::Release`].
     ///
-    /// The handler keeps its slot, and delays a shutdown, until it returns. Once the grace period has ended, the server
-    /// then has 5 seconds to accept the outcome. [`Self::time_limit`] still aborts a handler.
+    /// The handler keeps its slot, and delays a shutdown, until it returns. Its outcome is resent throughout an outage,
+    /// until 5 seconds after the grace period has ended. [`Self::time_limit`] still aborts a handler.
     pub fn wait_for_handlers(mut self) -> Self {
         self.settings.waits_for_handlers = true;
         self

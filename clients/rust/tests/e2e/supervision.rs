@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use corndogs_client::{
-    CancellationToken, Client, Error, Event, Job, Options, Outcome, Task, Uuid, Worker,
+    CancellationToken, Client, Error, Event, Failure, Job, Options, Outcome, Task, Uuid, Worker,
 };
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tonic::transport::Endpoint;
 
-use crate::common::{Cluster, until};
+use crate::common::{Cluster, PATIENCE, until};
 
 async fn submit(client: &Client) -> Uuid {
     client.submit("work", &1).send().await.unwrap().uuid
@@ -74,6 +74,45 @@ async fn an_awaited_handler_cleans_up_after_the_grace_period_and_releases_its_ta
     assert_eq!(summary.unwrap().released, 1);
     let task = reaches(&client, uuid, "submitted").await;
     assert_eq!((task.failed_attempts, task.used["bytes"]), (0, 1 << 33));
+}
+
+#[tokio::test]
+async fn awaited_outcomes_outlast_the_retry_period_during_a_shutdown() {
+    const RETRY_PERIOD: Duration = Duration::from_millis(300);
+    let mut cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let (succeeds, fails) = (submit(&client).await, submit(&client).await);
+    let impatient = Options::new(cluster.addresses()).retry_for(RETRY_PERIOD);
+    let worker = Worker::new(impatient.build().unwrap(), "work")
+        .concurrency(2)
+        .grace(PATIENCE)
+        .wait_for_handlers();
+    let (stop, begun) = (CancellationToken::new(), Arc::new(AtomicUsize::new(0)));
+    let counted = begun.clone();
+    let handler = move |job: Job| {
+        counted.fetch_add(1, Relaxed);
+        async move {
+            job.stopping().cancelled().await;
+            Ok::<_, Error>(match job.task().uuid == succeeds {
+                true => Outcome::Done,
+                false => Outcome::Failed(Failure::because("declined").dead()),
+            })
+        }
+    };
+    let outage = async {
+        until("both handlers", async || {
+            (begun.load(Relaxed) == 2).then_some(())
+        })
+        .await;
+        cluster.nodes[0].process.kill();
+        stop.cancel();
+        sleep(3 * RETRY_PERIOD).await;
+        cluster.nodes[0].process.start();
+    };
+    let (summary, ()) = tokio::join!(worker.run_until(stop.cancelled(), handler), outage);
+    summary.unwrap();
+    assert_eq!(reaches(&client, succeeds, "completed").await.attempt, 1);
+    assert_eq!(reaches(&client, fails, "dead").await.last_error, "declined");
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ use super::shutdown::{Shutdown, ShutdownLevel};
 use crate::cli::connection::client::{ClientFlags, MAX_MESSAGE_BYTES};
 use crate::clock;
 
-/// The client's maximum, so that an outcome outlasts an outage.
+/// The client's maximum. The worker then sends an outcome again.
 const RETRY_PERIOD: Duration = Duration::from_secs(8 * 60);
 /// The initial and the maximum delay before a reconnect.
 const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));

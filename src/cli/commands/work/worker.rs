@@ -17,6 +17,8 @@ use super::shutdown::{Shutdown, ShutdownLevel, StopSignals, log_tasks_in_flight}
 
 /// How often the handler's capacity is checked, besides after each attempt.
 const CAPACITY_INTERVAL: Duration = Duration::from_millis(100);
+/// Half of the default lease, so that another node can still extend the leases.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 struct Runner<H> {
     handler: H,
@@ -42,6 +44,7 @@ pub async fn run(
     let worker = worker
         .concurrency_limit(runner.capacity.subscribe())
         .wait_for_handlers()
+        .idle_timeout(IDLE_TIMEOUT)
         .grace(Duration::MAX)
         .end_grace_on(shutdown.forced.clone())
         .run_until(shutdown.requested.cancelled(), move |job| {

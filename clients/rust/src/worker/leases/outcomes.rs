@@ -24,6 +24,10 @@ const RESEND_DELAY: Duration = Duration::from_millis(100);
 /// How long the last progress may delay a failure. It outlasts a failover.
 const LAST_PROGRESS_WAIT: Duration = Duration::from_secs(10);
 
+fn is_outage(error: &Error) -> bool {
+    matches!(error, Error::Unavailable { .. }) && !error.is_temporary()
+}
+
 impl HeldTask {
     pub(super) async fn report(&self, outcome: Outcome) -> TaskEnd {
         let operation = match outcome {
@@ -133,15 +137,8 @@ impl HeldTask {
             self.has_expired.load(Ordering::Relaxed)
                 || self.lease_start().elapsed() >= self.session.settings.lease
         };
-        // A worker that waits for its handlers also waits for their outcomes, until the grace period ends.
-        let (session, is_patient) = (&self.session, self.session.settings.waits_for_handlers);
-        let given_up = || async move {
-            match is_patient {
-                true => session.halted.cancelled().await,
-                false => self.interrupted().await,
-            }
-        };
-        let shutdown = match is_patient {
+        let session = &self.session;
+        let shutdown = match session.settings.waits_for_handlers {
             true => &session.halted,
             false => &session.stopping,
         };
@@ -158,7 +155,7 @@ impl HeldTask {
                 }
                 requires_state = false;
             }
-            let sent = session.send_until(&self.task, act.clone(), given_up());
+            let sent = session.send_until(&self.task, act.clone(), self.given_up());
             let Err(error) = sent.await else {
                 return Ok(());
             };
@@ -174,13 +171,21 @@ impl HeldTask {
                 }
                 _ => {}
             }
-            let is_outage = matches!(error, Error::Unavailable { .. }) && !error.is_temporary();
-            may_have_moved = is_outage && matches!(act, Act::Update(_));
-            if is_outage && !shutdown.is_cancelled() {
+            may_have_moved = is_outage(&error) && matches!(act, Act::Update(_));
+            if is_outage(&error) && !shutdown.is_cancelled() {
                 tokio::time::sleep(RESEND_DELAY).await;
             } else if !error.is_lost() || !has_expired() || !requires_state {
                 return Err(error);
             }
+        }
+    }
+
+    /// Returns when a temporary rejection becomes final. A worker that waits for its handlers also waits for their
+    /// outcomes, until the grace period ends.
+    async fn given_up(&self) {
+        match self.session.settings.waits_for_handlers {
+            true => self.session.halted.cancelled().await,
+            false => self.interrupted().await,
         }
     }
 
@@ -311,8 +316,16 @@ impl HeldTask {
 
     /// Sends a failure or a release, and returns `end` if the task is waiting again.
     async fn end_lease(&self, act: Act, end: TaskEnd) -> TaskEnd {
-        let task = &self.task;
-        match Box::pin(self.session.send_until(task, act, self.interrupted())).await {
+        let (task, session) = (&self.task, &self.session);
+        let resends = || session.settings.waits_for_handlers && !session.halted.is_cancelled();
+        let response = loop {
+            match Box::pin(session.send_until(task, act.clone(), self.given_up())).await {
+                Err(error) if is_outage(&error) && resends() => {}
+                response => break response,
+            }
+            tokio::time::sleep(RESEND_DELAY).await;
+        };
+        match response {
             Ok(answer) if answer.state == "dead" && task.auto_target_state != "dead" => {
                 TaskEnd::Dead
             }

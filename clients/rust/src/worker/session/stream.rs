@@ -22,8 +22,6 @@ use crate::proto::{
     WorkRequest, WorkResponse,
 };
 
-/// A server that sends nothing for this long is considered down. A healthy server sends a message every ten seconds.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// After a silence of a whole lease, the process or the connection may have stalled. The leases of the tasks that arrive
@@ -190,7 +188,7 @@ impl Session {
         loop {
             tokio::select! {
                 biased;
-                response = timeout_at(heard_at + IDLE_TIMEOUT, responses.message()) => {
+                response = timeout_at(heard_at + self.settings.idle_timeout, responses.message()) => {
                     let response = response.map_err(|_| no_response())??.ok_or_else(closed)?;
                     nodes.record_success(node);
                     let now = Instant::now();
