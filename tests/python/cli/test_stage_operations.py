@@ -87,7 +87,7 @@ def test_dead_tasks_name_their_stage(sh):
 
     uuids = [sh.dead_order(state) for state in ["paid", "paid", "new"]]
     for line in ["dead list", "task list"]:
-        assert re.search(rf"^{uuids[0]} +orders +dead +paid ", sh.text(line), re.MULTILINE), line
+        assert re.search(rf"^{uuids[0]} .* paid$", sh.text(line), re.MULTILINE), line
     assert "stage paid 2, new 1" in sh.text("dead causes")
     sh("dead requeue -q orders --stage new")
     assert "stage paid 2;" in sh.text("dead causes").replace("\n", ";")

@@ -38,7 +38,12 @@ pub fn format_tasks(tasks: &[ListedTask], with_payload: bool) -> String {
     titles.extend(with_payload.then(|| "payload".to_owned()));
     let mut rows = vec![titles];
     rows.extend(tasks.iter().filter_map(|one| task_row(one, with_payload)));
-    insert_stages(&mut rows, 4, tasks);
+    // Scripts rely on the positions of the released columns, and on the payload being the rest of the line.
+    if is_terminal() {
+        insert_stages(&mut rows, 4, tasks);
+    } else if !with_payload {
+        insert_stages(&mut rows, columns.len(), tasks);
+    }
     remove_empty_columns(&mut rows, &columns[2..]);
     format_table(&rows)
 }
