@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::convert::Infallible;
 use std::fs;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use rustix::process::{Pid, WaitOptions, waitpid};
@@ -15,6 +16,9 @@ use tokio::signal::unix::{SignalKind, signal};
 
 #[cfg(target_os = "linux")]
 use rustix::process::{getpid, set_child_subreaper};
+
+/// Each handler's exit triggers a scan too, which reads a file for each thread.
+const MIN_SCAN_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The process ids of running handlers, which are reaped by the code that started them.
 #[derive(Clone, Default)]
@@ -52,6 +56,7 @@ impl HandlerPids {
                     _ = waitpid(Some(pid), WaitOptions::NOHANG);
                 }
             }
+            tokio::time::sleep(MIN_SCAN_INTERVAL).await;
         }
     }
 }
