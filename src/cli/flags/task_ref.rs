@@ -3,8 +3,7 @@
 use clap::Args;
 
 use crate::proto::v1alpha1::{
-    CancelTaskRequest, CompleteTaskRequest, ExtendTaskRequest, FailTaskRequest, Task,
-    UpdateTaskRequest,
+    CancelTaskRequest, CompleteTaskRequest, ExtendTaskRequest, FailTaskRequest, UpdateTaskRequest,
 };
 
 /// A task's UUID, given as an argument or as a flag.
@@ -61,17 +60,6 @@ impl TaskTarget {
             queue: self.queue,
             current_state: self.current_state,
             attempt: self.attempt,
-        }
-    }
-}
-
-impl From<&Task> for TaskRef {
-    fn from(task: &Task) -> Self {
-        Self {
-            uuid: task.uuid.clone(),
-            queue: task.queue.clone(),
-            current_state: task.current_state.clone(),
-            attempt: task.attempt,
         }
     }
 }
