@@ -8,16 +8,27 @@ import type { Settings } from "../settings.js";
 /** Idle connections are closed quickly, because each dead one would waste a try. */
 const IDLE_MS = 4000;
 
+type Target = { host: string; port: string };
+
 export function postByNode(tls: Settings["tls"]): Post {
   const http = builtin(tls ? "node:https" : "node:http", "tls");
   const agent = new http.Agent({ keepAlive: true, timeout: IDLE_MS, ...withoutUndefined(tls) });
+  const targets = new Map<string, Target>();
   let sentAt = 0;
   return (origin, path, headers, body) => {
     // The agent's timers may stop while a platform freezes the process.
     if (Date.now() - sentAt >= IDLE_MS) closeIdle(agent);
     sentAt = Date.now();
-    return exchangeOf(http.request(origin + path, { method: "POST", agent, headers }).end(body));
+    // Passing a URL would add a sixth to the CPU time of a request.
+    const target = targets.get(origin) ?? targetOf(origin);
+    targets.set(origin, target);
+    return exchangeOf(http.request({ host: target.host, port: target.port, path, method: "POST", agent, headers }).end(body));
   };
+}
+
+function targetOf(origin: string): Target {
+  const { hostname, port } = new URL(origin);
+  return { host: hostname.replace(/^\[|\]$/g, ""), port };
 }
 
 function closeIdle({ freeSockets }: Agent): void {
