@@ -143,12 +143,12 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
         [PROTO_DIR],
     )?;
     std::fs::write(out.join("public.bin"), encode_descriptors(&public))?;
-    let names: BTreeSet<_> = TIMESTAMP_FIELDS
-        .iter()
-        .map(|path| field_name(path))
-        .collect();
-    let names = Vec::from_iter(names).join(", ");
-    std::fs::write(out.join("times.rs"), format!("times!({names});"))?;
+    let mut schema = public.clone();
+    for file in &mut schema.file {
+        file.source_code_info = None;
+    }
+    std::fs::write(out.join("schema.bin"), encode_descriptors(&schema))?;
+    write_timestamp_names(out)?;
     let shown = TIMESTAMP_FIELDS
         .iter()
         .fold(tonic_prost_build::configure(), |shown, time| {
@@ -199,6 +199,15 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
         .field_attribute("framework", SKIP_IF_UNSET)
         .compile_fds(public)?;
     Ok(())
+}
+
+fn write_timestamp_names(out: &Path) -> std::io::Result<()> {
+    let names: BTreeSet<_> = TIMESTAMP_FIELDS
+        .iter()
+        .map(|path| field_name(path))
+        .collect();
+    let names = Vec::from_iter(names).join(", ");
+    std::fs::write(out.join("times.rs"), format!("times!({names});"))
 }
 
 fn field_name(path: &str) -> &str {

@@ -37,6 +37,9 @@ pub const MAX_NODE_ID: u64 = 0xffff;
 /// Descriptors of the public services, for gRPC reflection.
 pub const PUBLIC_DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/public.bin"));
 
+/// The same without comments, which take most of the time to decode.
+pub const PUBLIC_SCHEMA: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/schema.bin"));
+
 /// Descriptors of KEDA's protocol, which isn't served over HTTP/JSON.
 pub const SCALER_DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/scaler.bin"));
 

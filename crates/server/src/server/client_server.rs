@@ -8,7 +8,6 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tonic::service::Routes;
 
 use super::dispatcher::Dispatcher;
 use super::error::{ServerError, start_error};
@@ -30,7 +29,6 @@ use crate::config::Config;
 use crate::connection::Connection;
 use crate::net::TcpListener;
 use crate::node::Node;
-use crate::proto::{PUBLIC_DESCRIPTORS, SCALER_DESCRIPTORS};
 use crate::tls::ServerTls;
 
 /// How long calls in flight may take to finish after SIGTERM.
@@ -85,19 +83,15 @@ impl ClientServer {
     }
 
     /// Starts routing calls to the node.
-    ///
-    /// # Errors
-    /// If reflection can't be set up.
     pub fn open(
         &self,
         config: &Config,
         guard: AccessGuard,
         files: NodeFiles,
         node: &Node,
-    ) -> Result<(), ServerError> {
+    ) {
         self.dispatch
-            .set_services(build_services(config, guard, files, node)?);
-        Ok(())
+            .set_services(build_services(config, guard, files, node));
     }
 
     /// Returns if the server exits without being asked to, which should not happen.
@@ -129,7 +123,7 @@ fn build_services(
     guard: AccessGuard,
     files: NodeFiles,
     node: &Node,
-) -> Result<Services, ServerError> {
+) -> Services {
     let permits = Arc::new(Authorizer {
         guard,
         node: node.clone(),
@@ -167,21 +161,8 @@ fn build_services(
         calls: Arc::new(Calls::new(backend)),
         max_message: config.max_message,
     };
-    let reflection = || {
-        tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(PUBLIC_DESCRIPTORS)
-            .register_encoded_file_descriptor_set(SCALER_DESCRIPTORS)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-    };
-    let broken = |error: tonic_reflection::server::Error| {
-        start_error("cannot set up gRPC reflection")(error.to_string())
-    };
-    let others = Routes::new(reflection().build_v1().map_err(broken)?)
-        .add_service(reflection().build_v1alpha().map_err(broken)?)
-        .prepare();
-    Ok(Services {
+    Services {
         corndogs,
-        others,
         guard: permits.guard.clone(),
-    })
+    }
 }

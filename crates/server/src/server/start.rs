@@ -274,7 +274,7 @@ async fn start_node_with(
         background::spawn(fencing.run(node.clone()));
         background::spawn(bootstrap::bootstrap_group(raft, peers));
     }
-    calls.open(config, guard, node_files, &node)?;
+    calls.open(config, guard, node_files, &node);
     Ok(RunningServer {
         calls,
         node,

@@ -12,11 +12,11 @@ use serde::de::Error as _;
 use serde_path_to_error::{Path, Segment, Track};
 
 use super::quoted_integers::QuotedIntegers;
-use crate::proto::PUBLIC_DESCRIPTORS;
+use crate::proto::PUBLIC_SCHEMA;
 
 /// The descriptors of the public messages. The build generates them from the same files as the services.
 pub static DESCRIPTOR_POOL: LazyLock<DescriptorPool> =
-    LazyLock::new(|| DescriptorPool::decode(PUBLIC_DESCRIPTORS).unwrap_or_default());
+    LazyLock::new(|| DescriptorPool::decode(PUBLIC_SCHEMA).unwrap_or_default());
 
 /// Deserializes a message of the given type.
 ///
