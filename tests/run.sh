@@ -64,6 +64,7 @@ full_tier() {
     prerequisite "Build" build --lib --tests --examples
     export CORNDOGS_BIN=$target/optimized/corndogs
     skip_unsupported_tests
+    keep_files_in_memory
     part "Rust tests" rust_tests "${shared_packages[@]}"
     # These have no deadlines in real time, so they can use the CPU time that the other tests leave idle.
     background_part "Simulation" simulation nice -n 19
@@ -148,6 +149,14 @@ build_optimized() {
     mkdir "$target/optimized"
     cp "$target/debug/corndogs" "$target/debug/simulation" "$target/optimized"
     ln -s ../debug/examples "$target/optimized/examples"
+}
+
+# With dozens of servers on one disk, a sync can take seconds, which fails the tests of leases and time limits.
+# The core tests, the applications and jepsen-lite still use the disk.
+keep_files_in_memory() {
+    local needed_kib=$((10 << 20))
+    [ -z "${TMPDIR:-}" ] && [ "$(df --output=avail /dev/shm | tail -n 1)" -gt $needed_kib ] || return 0
+    [[ $(findmnt --output options /dev/shm) = *noexec* ]] || export TMPDIR=/dev/shm
 }
 
 can_mount() {

@@ -53,11 +53,9 @@ def row_116_the_retry_after_a_queues_time_limit_waits_for_the_handlers_end(trial
     first.wait("cancelled", uuid)
     trial.call("SetQueue", queue=trial.queue, timeLimit=0)
     first.logs("queue's time limit of 1 ?s")
-    second = trial.worker()
-    second.do("go")
     until(lambda: time.time_ns() > failed_at(trial, uuid) + 2e9, "the end of the backoff")
-    trial.ends(trial.submit())
-    assert not second.of("begun", uuid) and trial.task(uuid)["task"]["attempt"] == "1"
+    # A second worker could take longer to start than `corndogs work` lets its program run.
+    assert not trial.call("GetNextTask", queue=trial.queue, worker="second").get("task")
     first.do("go")
     assert trial.ends(uuid)["task"]["failedAttempts"] == "1"
     assert not re.search("lease lost|lost its lease|no longer exists", first.log())
