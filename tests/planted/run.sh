@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Plants each bug of this directory into a copy of the source tree, and reports what catches it: seeds of the simulation, or, if
-# those can't, the unit tests that the patch's second line names.
+# Plants each bug of this directory into a copy of the source tree, and reports what catches it: a seed of the simulation, or, if
+# none can, the unit tests that the patch's second line names.
 #   tests/planted/run.sh [NAME…]      SEEDS=200 tries more seeds than 60
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -12,15 +12,20 @@ git worktree remove --force "$tree" 2>/dev/null || true
 git worktree add --quiet --force --detach "$tree" HEAD
 trap 'git worktree remove --force "$tree"' EXIT
 
-# Prints how many seeds fail, and the first of them. Returns 1 if none fails.
+# Prints the first seed that fails, and why. Returns 1 if none fails.
 simulation() {
-    local said mode
+    local said mode seed
     mode=$(sed -n '2s/^Simulation: //p' "$patch")
+    # Unoptimized, because an optimized build cannot be incremental, and each bug needs a build.
     (cd "$tree" && cargo build --quiet --locked --package simulation --target-dir "$target") || exit
-    if said=$("$target/debug/simulation" --seeds "0..${SEEDS:-60}" --twice 1000000 ${mode:+"$mode"}); then
-        return 1
-    fi
-    printf 'simulation, %s of %s; %s' "$(grep -o '^[0-9]* seeds in .* failed$' <<<"$said" | sed 's/.*, //')" "${SEEDS:-60}" "$(grep -m1 '^seed' <<<"$said")"
+    for ((seed = 0; seed < ${SEEDS:-60}; seed++)); do
+        said=$("$target/debug/simulation" --quiet --seed "$seed" ${mode:+"$mode"} 2>&1) && continue
+        # On a slow machine, a seed can exceed its CPU time without any bug.
+        if grep '^the seed did not finish: it used a processor' <<<"$said" >&2; then continue; fi
+        printf 'simulation, seed %s: %s' "$seed" "$(grep -m1 -v '^trace \|^count \|^$' <<<"$said")"
+        return
+    done
+    return 1
 }
 
 # Prints how many unit tests of the patched crate fail, and the first of them. Returns 1 if none fails.
