@@ -36,7 +36,11 @@ function buildPackage() {
 function buildPrograms() {
   // They use the package as it is published.
   const options = { ...FOR_NODE, format: "esm", external: ["corndogs-client", "esbuild"] };
-  buildSync({ ...options, entryPoints: ["tools/contract.ts", "tools/ledger-stage.ts"], outdir: "build" });
+  buildSync({
+    ...options,
+    entryPoints: ["tools/contract.ts", "tools/contract-reader.ts", "tools/ledger-stage.ts"],
+    outdir: "build",
+  });
   buildSync({ ...options, entryPoints: ["test/*.test.ts"], outdir: "build/test" });
 }
 

@@ -3,10 +3,8 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { spawn } from "node:child_process";
 import { writeSync } from "node:fs";
-import { Socket } from "node:net";
-import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { isMainThread, parentPort, Worker as Thread, workerData } from "node:worker_threads";
+import { Worker as Thread } from "node:worker_threads";
 import * as corndogs from "corndogs-client";
 import { inPlace } from "corndogs-client/testing";
 import {
@@ -63,7 +61,7 @@ const values = corndogs.defineTask("values", {
 });
 
 /** 1 after `go`. A thread reads the requests and sets it, since a handler may block the main one. */
-const go: Int32Array = workerData ?? new Int32Array(new SharedArrayBuffer(4));
+const go = new Int32Array(new SharedArrayBuffer(4));
 let client: corndogs.Client;
 
 function say(said: object): void {
@@ -432,7 +430,7 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
       });
     }
     // As in any program, a refusal ends the process. Otherwise it ends once nothing keeps it alive.
-    void worker.run().then(() => reader?.unref());
+    void worker.run().then(() => reader.unref());
   },
 };
 
@@ -452,18 +450,5 @@ async function serve(line: string): Promise<void> {
   say({ id: request.id, ...(await responseTo(request)) });
 }
 
-function read(): void {
-  const lines = createInterface(new Socket({ fd: 0, readable: true, writable: false }));
-  lines.on("close", () => parentPort?.postMessage(null));
-  lines.on("line", (line) => {
-    const request = JSON.parse(line);
-    if (request.do !== "go") return parentPort?.postMessage(line);
-    Atomics.store(go, 0, 1);
-    Atomics.notify(go, 0);
-    say({ id: request.id, ok: null });
-  });
-}
-
-const reader = isMainThread ? new Thread(new URL(import.meta.url), { workerData: go }) : undefined;
-if (reader) reader.on("message", (line) => (line === null ? process.exit(0) : serve(line)));
-else read();
+const reader = new Thread(new URL("contract-reader.js", import.meta.url), { workerData: go });
+reader.on("message", (line) => (line === null ? process.exit(0) : serve(line)));

@@ -1,6 +1,6 @@
 /** A worker's health, and the HTTP endpoint that reports it to probes. */
 
-import { createServer, type Server } from "node:http";
+import type { Server } from "node:http";
 import { describe, errorOf } from "../errors.js";
 import { now } from "./messages.js";
 
@@ -45,7 +45,8 @@ export class Vitals {
 
 /** Responds to every request with 200 or 503. Without a host, it listens on all interfaces. */
 export function serveHealth(address: { port: number; host?: string }, problemOf: () => string | undefined): Promise<Server> {
-  const server = createServer((_, response) => {
+  // An import of this module would also load the code of `fetch`, which doubles the time to import the worker.
+  const server = process.getBuiltinModule("node:http").createServer((_, response) => {
     const problem = problemOf();
     response.writeHead(problem ? 503 : 200, { "content-type": "text/plain; charset=utf-8", connection: "close" });
     response.end(`${problem ?? "ok"}\n`);
