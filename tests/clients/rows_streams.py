@@ -138,6 +138,7 @@ def row_15_a_worker_polls_behind_a_proxy_that_buffers_requests(trial):
     trial.ends(trial.submit())
 
 
+# The gate itself accepts the streams of the clients that speak JSON, and Python needs a proxy that forwards gRPC.
 row_15_a_worker_polls_behind_a_proxy_that_buffers_requests.clients = {"rust", "cli"}
 
 
