@@ -383,14 +383,16 @@ pub fn now_ns() -> u64 {
     u64::try_from(now.as_nanos()).unwrap()
 }
 
-/// Repeats a question until the answer is right, or panics after [`TEST_TIMEOUT`].
+/// Repeats a question until the answer is right, or panics after [`TEST_TIMEOUT`]. Long waits ask less often.
 pub async fn wait_until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
-    let patience = Instant::now() + TEST_TIMEOUT;
-    while Instant::now() < patience {
+    let began = Instant::now();
+    while began.elapsed() < TEST_TIMEOUT {
         if let Some(answer) = ask().await {
             return answer;
         }
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        let pause = began.elapsed() / 25;
+        let pause = pause.clamp(Duration::from_millis(20), Duration::from_millis(100));
+        tokio::time::sleep(pause).await;
     }
     panic!("not within {TEST_TIMEOUT:?}: {what}");
 }

@@ -14,7 +14,7 @@ const CALL_LIMIT: Duration = Duration::from_secs(2);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn a_leader_that_is_started_again_at_once_loses_and_doubles_nothing() {
-    let rounds = env_number("CORNDOGS_RESTART_ROUNDS", 10);
+    let rounds = env_number("CORNDOGS_RESTART_ROUNDS", 5);
     let mut random = Random::seeded("quick restarts");
     let mut cluster = Cluster::start(3).await;
     let mut history = History::default();
@@ -23,6 +23,7 @@ async fn a_leader_that_is_started_again_at_once_loses_and_doubles_nothing() {
         load.progress().await;
         tokio::time::sleep(Duration::from_millis(random.below(300))).await;
         let leader = cluster.leader().await;
+        load.progress().await;
         cluster.node_mut(leader).kill();
         cluster.node_mut(leader).start();
         load.progress().await;

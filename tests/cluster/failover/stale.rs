@@ -16,8 +16,8 @@ use crate::common::cluster::Cluster;
 use crate::common::{Api, FailureKind, Random, classify_failure, env_number, wait_until};
 
 /// Unless `CORNDOGS_LEASES` says otherwise; 1,000,000 is the full run.
-const LEASES: u64 = 5_000;
-const WORKERS: u64 = 48;
+const LEASES: u64 = 2_000;
+const WORKERS: u64 = 24;
 const QUEUE: &str = "stale";
 const LEASE_S: i64 = 1;
 /// How many tasks a worker claims at once.

@@ -71,7 +71,10 @@ impl Worker {
             tokio::time::sleep(Duration::from_millis(self.random.below(60))).await;
             let task = match api.claim(claim("short", &self.name)).await {
                 Ok(Some(task)) => task,
-                Ok(None) => continue,
+                Ok(None) => {
+                    tokio::time::sleep(Duration::from_millis(200)).await;
+                    continue;
+                }
                 Err(status) => return fails(&status),
             };
             self.claimed.push(task.clone());

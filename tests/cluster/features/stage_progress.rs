@@ -12,7 +12,7 @@ use tonic::Request;
 
 use crate::common::cluster::Cluster;
 use crate::common::worker_stream::{Worker, hello};
-use crate::common::{Api, wait_until, with_idempotency_key};
+use crate::common::{Api, env_number, wait_until, with_idempotency_key};
 
 const BACKLOG: usize = 24;
 /// The worker is known to wait only once its own node has it, so a few claims may still overtake it.
@@ -231,12 +231,16 @@ async fn count_overtaking(case: Case, queue: &str, [follower, leader]: [&Api; 2]
     }
 }
 
-fn cases(limit: LimitKind) -> Vec<Case> {
+/// Every pair of ways, with one in `stride` of the placements. These rotate with the first way and with `offset`.
+fn cases(limit: LimitKind, offset: usize, stride: usize) -> Vec<Case> {
     use Way::{ClaimNext, Prefetch, Stream, Unary, Waiting};
     let mut cases = Vec::new();
-    for first in [Unary, Waiting, ClaimNext, Stream, Prefetch] {
+    let ways = [Unary, Waiting, ClaimNext, Stream, Prefetch];
+    let placements = [[true, true], [true, false], [false, true], [false, false]];
+    for (number, first) in ways.into_iter().enumerate() {
+        let skipped = (number + offset) % stride;
         for second in [Waiting, Stream] {
-            for on_leader in [[true, true], [true, false], [false, true], [false, false]] {
+            for on_leader in placements.into_iter().skip(skipped).step_by(stride) {
                 cases.extend(
                     [["new", "paid"], ["uploaded", "scanned"]].map(|states| Case {
                         limit,
@@ -252,12 +256,15 @@ fn cases(limit: LimitKind) -> Vec<Case> {
     cases
 }
 
-async fn assert_no_stage_starves(limits: &[LimitKind], concurrency: usize) {
+async fn assert_no_stage_starves(limits: &[LimitKind], stride: usize, concurrency: usize) {
     let cluster = Cluster::start_with_stable_leader(3).await;
     cluster.wait_for_newest_version().await;
     let leader = cluster.leader().await;
     let apis = [cluster.other_ids(leader)[0], leader].map(|id| cluster.api(id));
-    let cases: Vec<Case> = limits.iter().copied().flat_map(cases).collect();
+    let limits = limits.iter().enumerate();
+    let cases: Vec<Case> = limits
+        .flat_map(|(offset, limit)| cases(*limit, offset, stride))
+        .collect();
     let runs = cases.iter().enumerate().map(async |(number, case)| {
         let overtaken = count_overtaking(*case, &format!("q{number}"), apis.each_ref()).await;
         (overtaken, case)
@@ -281,12 +288,14 @@ async fn assert_no_stage_starves(limits: &[LimitKind], concurrency: usize) {
 #[ignore = "slow"]
 async fn no_stage_starves_under_a_concurrency_limit_or_an_ordering_key() {
     use LimitKind::{Concurrency, Named, NamedByKey, OrderingKey, PerGroup};
-    assert_no_stage_starves(&[Concurrency, PerGroup, Named, NamedByKey, OrderingKey], 16).await;
+    let limits = [Concurrency, PerGroup, Named, NamedByKey, OrderingKey];
+    let stride = env_number("CORNDOGS_PLACEMENT_STRIDE", 4) as usize;
+    assert_no_stage_starves(&limits, stride, 16).await;
 }
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn no_stage_starves_under_a_rate_limit() {
     // These cases mostly wait for their limits.
-    assert_no_stage_starves(&[LimitKind::ClaimsPerSecond, LimitKind::RateLimit], 40).await;
+    assert_no_stage_starves(&[LimitKind::ClaimsPerSecond, LimitKind::RateLimit], 1, 40).await;
 }

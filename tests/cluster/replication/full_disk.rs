@@ -177,7 +177,7 @@ async fn leader_whose_last_follower_has_no_space_for_a_snapshot_reports_an_outag
     leave_behind(
         &cluster,
         behind,
-        10_000,
+        30_000,
         &mut Random::seeded("behind a snapshot"),
     )
     .await;

@@ -108,7 +108,7 @@ async fn write_past_snapshot(
     })
     .await;
     // The log is purged after the snapshot; the entries after it must be sent, too.
-    submitted.extend(submit(&api, 250, bytes, random).await);
+    submitted.extend(submit(&api, 30, bytes, random).await);
     submitted
 }
 

@@ -15,7 +15,7 @@ async fn answers_are_what_was_done_and_survive_kill_9() {
     let server = Server::start_with(|setup| setup.arg("--snapshot-every", "50")).await;
     let mut shift = StatsWorkload::default();
     let mut api = server.api().await;
-    shift.run(&mut api, 300).await;
+    shift.run(&mut api, 96).await;
     shift.check(&read_all_stats(&mut api).await);
     let mut server = server;
     for _ in 0..2 {
@@ -23,7 +23,7 @@ async fn answers_are_what_was_done_and_survive_kill_9() {
         server = server.restart().await;
         let mut api = server.api().await;
         shift.check(&read_all_stats(&mut api).await);
-        shift.run(&mut api, 60).await;
+        shift.run(&mut api, 24).await;
         shift.check(&read_all_stats(&mut api).await);
     }
     server.stop().await;

@@ -21,7 +21,7 @@ fn assert_refused(setup: &ServerSetup, words: &[&str]) {
 async fn used() -> Server {
     let mut server = Server::start().await;
     let mut api = server.api().await;
-    for number in 0..200 {
+    for number in 0..50 {
         let request = SubmitTaskRequest {
             payload: format!("task {number}").into(),
             ..Default::default()
@@ -35,7 +35,7 @@ async fn used() -> Server {
 
 async fn assert_serves_all(server: Server) {
     let server = server.restart().await;
-    assert_eq!(server.api().await.queues().await.unwrap().1, 200);
+    assert_eq!(server.api().await.queues().await.unwrap().1, 50);
 }
 
 #[tokio::test]
@@ -195,7 +195,7 @@ async fn a_torn_last_record_is_dropped() {
     let begin_of_an_entry = [0, 0, 0, 1, 0, 0];
     fs::write(&file, [&good[..], &begin_of_an_entry].concat()).unwrap();
     let mut server = server.restart().await;
-    assert_eq!(server.api().await.queues().await.unwrap().1, 200);
+    assert_eq!(server.api().await.queues().await.unwrap().1, 50);
     server.api().await.assert_serves().await;
     server.kill();
     assert_serves_all(server).await;

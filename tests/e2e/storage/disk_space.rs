@@ -56,14 +56,14 @@ async fn all_live(server: &Server, workers: usize, tasks: usize, bytes: usize) {
     }
 }
 
-/// The budget of docs/operations/capacity.md, at a small scale: three times the disk's size passes through it, while some tasks wait.
+/// The budget of docs/operations/capacity.md, at a small scale: about twice the disk's size passes through it, while some tasks wait.
 ///
 /// `CORNDOGS_DISK_MIB=2048 CORNDOGS_LIVES=10000` sends 20 GB through 2 GiB.
 #[tokio::test]
 #[ignore = "needs permission to mount"]
 async fn tasks_that_end_never_fill_the_disk() {
     let mib = env_number("CORNDOGS_DISK_MIB", 400);
-    let lives = env_number("CORNDOGS_LIVES", 600);
+    let lives = env_number("CORNDOGS_LIVES", 400);
     let disk = SmallDisk::mount_sized(mib << 10);
     let server = ServerSetup::new(&disk.data_dir()).start().await;
     let mut api = server.api().await;

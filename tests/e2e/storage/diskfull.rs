@@ -15,7 +15,7 @@ use crate::common::{
 };
 use crate::monitoring::operations::health;
 
-/// From this size on, the disk is filled slowly, so that the server notices before it is full.
+/// From this size on, the disk is filled most slowly, so that the server notices before it is full.
 const SLOWLY_BELOW: u64 = 10 << 20;
 
 fn submit(bytes: usize) -> SubmitTaskRequest {
@@ -36,6 +36,14 @@ async fn fill(mut api: Api, bytes: usize, pause: impl Fn() -> Duration) -> (Vec<
         }
         tokio::time::sleep(pause()).await;
     }
+}
+
+async fn fill_slowly(api: Api, disk: &SmallDisk) -> (Vec<String>, Status) {
+    let pause = || match disk.free_bytes() {
+        ..SLOWLY_BELOW => Duration::from_millis(50),
+        _ => Duration::from_millis(15),
+    };
+    fill(api, 64 << 10, pause).await
 }
 
 fn assert_disk_is_blamed(text: &str) {
@@ -61,17 +69,10 @@ async fn assert_all_there(api: &mut Api, uuids: &[String]) {
 async fn writes_stop_and_reads_go_on() {
     let disk = SmallDisk::mount();
     // A checkpoint is due when half of the disk is full, and would need the rest of it.
-    let setup = ServerSetup::new(&disk.data_dir()).arg("--snapshot-every", "1500");
+    let setup = ServerSetup::new(&disk.data_dir()).arg("--snapshot-every", "375");
     let mut server = setup.start().await;
     let mut api = server.api().await;
-    let pause = || {
-        Duration::from_millis(if disk.free_bytes() < SLOWLY_BELOW {
-            10
-        } else {
-            0
-        })
-    };
-    let (acknowledged, status) = fill(api.clone(), 16 << 10, pause).await;
+    let (acknowledged, status) = fill_slowly(api.clone(), &disk).await;
     assert!(acknowledged.len() > 100, "{status}");
     assert_eq!(status.code(), Code::Unavailable, "{status}");
     assert_disk_is_blamed(status.message());
@@ -193,14 +194,7 @@ async fn a_checkpoint_of_large_payloads_needs_little_room() {
 async fn stopped_while_full() {
     let disk = SmallDisk::mount();
     let mut server = ServerSetup::new(&disk.data_dir()).start().await;
-    let pause = || {
-        Duration::from_millis(if disk.free_bytes() < SLOWLY_BELOW {
-            10
-        } else {
-            0
-        })
-    };
-    let (acknowledged, _) = fill(server.api().await, 16 << 10, pause).await;
+    let (acknowledged, _) = fill_slowly(server.api().await, &disk).await;
     server.stop().await;
     disk.grow();
     let server = server.restart().await;

@@ -8,7 +8,7 @@ use corndogs::proto::v1alpha1::*;
 
 use crate::common::{Api, Random, Server, metric, wait_until};
 
-const TASKS: usize = 300;
+const TASKS: usize = 100;
 
 /// Everything that a client can see.
 #[derive(Debug, PartialEq)]

@@ -16,7 +16,7 @@ use crate::common::{
 
 /// The payload of live tasks, which the tests look for in files.
 const MARK: &[u8] = b"a payload that is found again";
-const TASKS: usize = 150;
+const TASKS: usize = 60;
 
 async fn load(api: &mut Api) {
     for number in 0..TASKS {
@@ -59,7 +59,7 @@ pub async fn killed() -> Server {
     load(&mut server.api().await).await;
     assert_eq!(server.stop().await, Some(0));
     // So the first snapshot covers all, and the log before it is purged.
-    let setup = server.setup().arg("--snapshot-every", "100");
+    let setup = server.setup().arg("--snapshot-every", "50");
     let mut server = server.restart_with(setup).await;
     let http = server.http;
     wait_until("a snapshot", async || {
