@@ -6,9 +6,11 @@ from datetime import timedelta
 
 import sentry_sdk
 from thread_uses import call_in_threads, use_process_pool
+from unused_libraries import hide_unused_libraries
 
 from corndogs_client import App, Dead, Retry, current_job
 
+hide_unused_libraries()
 sentry_sdk.init()
 app = App(os.environ["QUEUE"])
 

@@ -5,9 +5,11 @@ import os
 import sentry_sdk
 from celery import Celery
 from thread_uses import call_in_threads
+from unused_libraries import hide_unused_libraries
 
 import corndogs_client.celery  # noqa: F401
 
+hide_unused_libraries()
 sentry_sdk.init()
 app = Celery(broker=f"corndogs://{os.environ['CORNDOGS_ADDRESS']}/{os.environ['QUEUE']}")
 

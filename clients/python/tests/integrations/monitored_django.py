@@ -3,7 +3,9 @@
 import os
 
 import sentry_sdk
+from unused_libraries import hide_unused_libraries
 
+hide_unused_libraries()
 sentry_sdk.init()
 INSTALLED_APPS = ["corndogs_client.django", "django_tasks"]
 TASKS = {

@@ -11,6 +11,7 @@ import sentry_sdk
 from opentelemetry import baggage, context
 from opentelemetry.instrumentation.threading import ThreadingInstrumentor
 from thread_uses import call_in_threads
+from unused_libraries import hide_unused_libraries
 
 from corndogs_client import App, current_job
 from corndogs_client._runtime import thread_context
@@ -33,6 +34,7 @@ def check(user: str) -> None:
     assert (thread[0], subclass[0], pool) == (user, user, (user, user if "otel" in sys.argv else None))
 
 
+hide_unused_libraries()
 for library in sys.argv[1:]:
     if library != "gevent":
         PATCHES[library]()

@@ -84,7 +84,9 @@ def test_forced_exit_sends_the_pending_events(events):
     script = """
 import sentry_sdk
 from corndogs_client._command import _exit_now
+from unused_libraries import hide_unused_libraries
 
+hide_unused_libraries()
 sentry_sdk.init()
 sentry_sdk.capture_exception(KeyError())
 _exit_now(0)
