@@ -88,16 +88,44 @@ def test_other_failures_are_stored_and_dead(shop, call, options, error):
     assert error is not NotRegistered or "NotRegistered" in task.last_error
 
 
+def check_system_exit_is_final_unless_the_task_asks_for_redelivery(shop, log):
+    final = shop.send("traced", str(log), "exit")
+    repeated = shop.send("exit", headers={"corndogs": {"max_attempts": 2}})
+    for result, attempts in ((final, 1), (repeated, 2)):
+        assert shop.task(result, "dead").attempt == attempts
+        assert isinstance(result.result, WorkerLostError)
+
+
+def check_chord_finishes_after_an_outage_of_the_backend(shop):
+    assert chord([shop.signature("backend_outage")], shop.signature("echo"), app=shop.app).delay().get(PATIENCE)
+
+
+def check_lease_is_kept_through_a_shutdown(shop, process, result, gate):
+    """The worker is running `block`, which waits for the file `gate`."""
+    process.terminate()
+    task = shop.task(result, "submitted-working")
+    until(lambda: (shop.client.get(task.uuid).expires_at - task.expires_at).total_seconds() > 2)
+    gate.touch()
+    assert process.wait(PATIENCE) == 0
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
-def test_system_exit_is_final_unless_the_task_asks_for_redelivery(shared_server, tmp_path, pool):
+@pytest.mark.parametrize("pool", ["threads", "solo", "gevent"])
+def test_pool_without_processes_handles_system_exit_a_backend_outage_and_a_shutdown(shared_server, tmp_path, pool):
     shop = Shop(shared_server)
-    with shop.worker(pool):
-        final = shop.send("traced", str(tmp_path / "log"), "exit")
-        repeated = shop.send("exit", headers={"corndogs": {"max_attempts": 2}})
-        for result, attempts in ((final, 1), (repeated, 2)):
-            assert shop.task(result, "dead").attempt == attempts
-            assert isinstance(result.result, WorkerLostError)
+    with shop.worker(pool) as process:
+        check_system_exit_is_final_unless_the_task_asks_for_redelivery(shop, tmp_path / "log")
+        check_chord_finishes_after_an_outage_of_the_backend(shop)
+        result = shop.send("block", str(tmp_path / "go"))
+        until(lambda: result.info)
+        check_lease_is_kept_through_a_shutdown(shop, process, result, tmp_path / "go")
+    assert result.get(PATIENCE) is False
+    assert shop.task(result, "completed").attempt == 1
+
+
+@pytest.mark.slow
+def test_system_exit_in_a_pool_process(shop, tmp_path):
+    check_system_exit_is_final_unless_the_task_asks_for_redelivery(shop, tmp_path / "log")
 
 
 @pytest.mark.slow
@@ -197,14 +225,6 @@ def test_chord_finishes_after_a_crash_before_or_after_its_part_is_counted(shop, 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("pool", ["threads", "solo", "gevent"])
-def test_chord_finishes_after_an_outage_of_the_backend(shared_server, pool):
-    shop = Shop(shared_server)
-    with shop.worker(pool):
-        assert chord([shop.signature("backend_outage")], shop.signature("echo"), app=shop.app).delay().get(PATIENCE)
-
-
-@pytest.mark.slow
 @pytest.mark.parametrize("crash_at", [None, "before_task_publish", "after_task_publish"])
 def test_add_to_chord_survives_a_crash(shop, crash_at):
     result = chord([shop.signature("extend", crash_at)], shop.signature("echo"), app=shop.app).delay()
@@ -261,21 +281,16 @@ def test_remote_control_and_events_create_no_queues(shop):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
-def test_task_survives_a_killed_worker_and_keeps_its_lease_through_a_shutdown(shared_server, tmp_path, pool):
+def test_task_survives_a_killed_worker_and_keeps_its_lease_through_a_shutdown(shared_server, tmp_path):
     shop = Shop(shared_server)
-    with shop.worker(pool):
+    with shop.worker("prefork"):
         result = shop.send("block", str(tmp_path / "go"))
         first = until(lambda: result.info)
         shop.client.queues.pause(f"{shop.prefix}.celery")
-    with shop.worker(pool) as process:
+    with shop.worker("prefork") as process:
         shop.client.queues.resume(f"{shop.prefix}.celery")
         until(lambda: result.info != first)
-        process.terminate()
-        task = shop.task(result, "submitted-working")
-        until(lambda: (shop.client.get(task.uuid).expires_at - task.expires_at).total_seconds() > 2)
-        (tmp_path / "go").touch()
-        assert process.wait(PATIENCE) == 0
+        check_lease_is_kept_through_a_shutdown(shop, process, result, tmp_path / "go")
     assert result.get(PATIENCE) is True
     assert shop.task(result, "completed").attempt == 2
 

@@ -31,6 +31,15 @@ def test_failed_attempt_keeps_each_line_once_and_redacted(shared_server: Server,
         (tmp_path / "go").touch()
         until(lambda: not trial.log(running))
 
+        if pool == "prefork":
+            check_bar_is_condensed_and_subprocess_is_captured(shop, trial)
+
+
+def check_bar_is_condensed_and_subprocess_is_captured(shop: Shop, trial: Trial) -> None:
+    found = lines(trial, shop.task(shop.send("talk", "subprocess"), "dead").uuid, "CalledProcessError")
+    assert found[-3:-1] == ["100%", "no space left"]
+    assert len(found) < 10
+
 
 @pytest.mark.slow
 def test_recycled_pool_process_sends_its_log_before_it_exits(shared_server: Server, tmp_path: Path) -> None:
@@ -38,13 +47,3 @@ def test_recycled_pool_process_sends_its_log_before_it_exits(shared_server: Serv
     shop, trial = Shop(shared_server, **settings), Trial("celery", shared_server, tmp_path)
     with shop.worker("prefork"):
         assert lines(trial, shop.task(shop.send("talk", ""), "completed").uuid, "password") == OUTPUT
-
-
-@pytest.mark.slow
-def test_pool_process_condenses_a_bar_and_captures_a_subprocess(shared_server: Server, tmp_path: Path) -> None:
-    shop = Shop(shared_server, broker_transport_options={"logs": "failed"})
-    with shop.worker("prefork"):
-        uuid = shop.task(shop.send("talk", "subprocess"), "dead").uuid
-        found = lines(Trial("celery", shared_server, tmp_path), uuid, "CalledProcessError")
-    assert found[-3:-1] == ["100%", "no space left"]
-    assert len(found) < 10

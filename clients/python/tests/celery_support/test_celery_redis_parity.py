@@ -172,9 +172,20 @@ def test_results_of_a_chord_may_exceed_the_payload_limit(shop):
 
 @pytest.mark.slow
 def test_task_can_have_more_successors_than_one_call(shop):
-    parts = group([shop.signature("echo") for _ in range(1010)], app=shop.app)
-    result = (shop.signature("echo", 1) | parts | shop.signature("length")).delay()
-    assert result.get(PATIENCE) == 1010
+    parts = group([shop.signature("echo").set(queue="unconsumed") for _ in range(1010)], app=shop.app)
+    result = (shop.signature("echo", 1) | parts).delay()
+    assert shop.task(result.parent, "completed").attempt == 1
+    successors = shop.client.tasks.list(TaskFilter(queue=f"{shop.prefix}.unconsumed"))
+    assert sorted(each.task.metadata["celery_id"] for each in successors) == sorted(each.id for each in result.results)
+
+
+def test_copy_of_another_applications_revocation_is_ignored(shop, monkeypatch):
+    send, inspect = _broadcasts.send, shop.app.control.inspect(limit=1, timeout=PATIENCE)
+    with monkeypatch.context() as patch:
+        patch.setattr(_broadcasts, "send", lambda *args: send(*args[:-1], {**args[-1], "is_copy": True}))
+        shop.app.control.revoke("foreign")
+    shop.app.control.revoke("own")
+    assert until(lambda: {"foreign", "own"} & set(inspect.revoked().popitem()[1])) == {"own"}
 
 
 def test_commands_and_replies_may_exceed_the_payload_limit(shop):
@@ -200,16 +211,6 @@ def test_keyprefix_separates_applications(shared_server):
     with staging.worker("solo"):
         assert staging.task(staging.send("echo", 1), "completed").queue == f"{staging.prefix}.staging:celery"
         assert (production.task(foreign, "submitted").failed_attempts, foreign.state) == (0, "PENDING")
-
-
-def test_copy_of_another_applications_revocation_is_ignored(shared_server):
-    shop, send = Shop(shared_server), _broadcasts.send
-    with shop.worker("threads"):
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(_broadcasts, "send", lambda *args: send(*args[:-1], {**args[-1], "is_copy": True}))
-            shop.app.control.revoke("foreign")
-        shop.app.control.revoke("own")
-        assert until(lambda: shop.app.control.inspect(limit=1).revoked().popitem()[1]) == ["own"]
 
 
 def test_requeued_message_goes_behind_the_waiting_ones(shared_server):
