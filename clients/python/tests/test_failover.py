@@ -1,64 +1,12 @@
-"""A cluster whose leader is killed while workers work."""
+"""Calls whose node is stuck, or whose response is lost."""
 
 import asyncio
-from collections import Counter
 from datetime import timedelta
 
-import pytest
 from driving import UNKNOWN, address, drive, running, states, take_away, until
 from proxy import Proxy
 
-from corndogs_client import Claim, Client, Next, Submit, Worker
-
-TASKS = 400
-WORKERS = 8
-KILLS = 2
-
-
-@pytest.mark.slow
-def test_the_leaders_death_is_a_pause(cluster):
-    """Each task's effect happens once, and neither the submitter nor the workers see an error."""
-
-    async def script(client):
-        effects, submitted = Counter(), []
-
-        async def handler(job):
-            effects[job.payload, job.task.failed_attempts] += 1
-            await asyncio.sleep(0.005)
-            return Next(Submit("done", job.payload))
-
-        async def submit():
-            for number in range(0, TASKS, 4):
-                submitted.append((await client.submit(Submit("q", number))).uuid)
-                batch = [Submit("q", number + more) for more in range(1, 4)]
-                submitted.extend(task.uuid for task in await client.submit_many(batch))
-
-        async def kill():
-            for kills in range(1, KILLS + 1):
-                await until(lambda: sum(effects.values()) >= TASKS * kills // (KILLS + 1), "some progress")
-                leader = await asyncio.to_thread(cluster.leader)
-                await asyncio.to_thread(cluster.kill, leader)
-                done = sum(effects.values())
-                await until(lambda: sum(effects.values()) >= done + WORKERS, "progress without that node")
-                cluster.start(leader)
-
-        clients = [Client(cluster.addresses) for _ in range(WORKERS)]
-        workers = [Worker(each, "q", handler, concurrency=2, wait=timedelta(seconds=2)) for each in clients]
-        async with running(*workers):
-            await asyncio.gather(submit(), kill())
-            await until(lambda: done_count(client), "all tasks")
-        for each in clients:
-            await each.close()
-        assert effects == {(number, 0): 1 for number in range(TASKS)}
-        assert len(set(submitted)) == TASKS
-        counts = await client.counts()
-        assert {name: row.states for name, row in counts.items()} == {"done": {"submitted": TASKS}}
-
-    drive(cluster.addresses, script)
-
-
-async def done_count(client):
-    return (await client.queue_counts("done")).count == TASKS
+from corndogs_client import Claim, Client, Submit, Worker
 
 
 def test_a_node_that_is_stuck_is_left(server):

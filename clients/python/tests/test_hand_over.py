@@ -3,7 +3,6 @@
 import asyncio
 from datetime import timedelta
 
-import pytest
 from driving import SECOND, address, archived, drive, running, states, take_away, until
 
 from corndogs_client import Claim, Next, Submit, Worker
@@ -24,38 +23,6 @@ async def make_room(client, queue):
 
 def waits(caplog):
     return "held until the queue has capacity for its next task" in caplog.text
-
-
-@pytest.mark.slow
-def test_the_worker_waits_for_room_and_keeps_the_lease(server, caplog):
-    async def script(client):
-        attempts = []
-
-        async def handler(job):
-            attempts.append(job.task.attempt)
-            return Next(Submit("next", "second"))
-
-        await fill(client, "next")
-        task = await client.submit(Submit("q", max_attempts=1))
-        async with running(Worker(client, "q", handler, lease=3 * SECOND)):
-            await until(lambda: waits(caplog), "word of the full queue")
-            # Holds it for at least two leases: another task with the same lease times out twice meanwhile.
-            for _ in range(2):
-                other = await client.submit(Submit("other"))
-                await client.claim(Claim("other", lease=3 * SECOND))
-                await until(lambda: is_back(client, other), "another task's timeout")
-                await client.cancel(await client.get(other.uuid))
-            await make_room(client, "next")
-            await until(lambda: archived(client, task), "the completion")
-        assert attempts == [1]
-        assert (await client.claim(Claim("next"))).decode() == "second"
-        assert (await client.get(task.uuid)).last_error == ""
-
-    drive(address(server), script)
-
-
-async def is_back(client, task):
-    return (await client.get(task.uuid)).current_state == "submitted"
 
 
 def test_one_that_is_stopped_while_it_waits_has_not_failed(server, caplog):

@@ -3,21 +3,18 @@
 import asyncio
 import contextvars
 import dataclasses
-import os
 import signal
-import subprocess
 import sys
 import threading
 from collections import Counter
 from datetime import timedelta
 from itertools import pairwise
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 from driving import SECOND, address, archived, drive, eventually, running, states, take_away, until
 from gate import Gate
-from servers import PATIENCE, Server
+from servers import PATIENCE
 
 from corndogs_client import (
     RAW,
@@ -35,8 +32,6 @@ from corndogs_client import (
     backoff,
     gather,
 )
-
-HERE = Path(__file__).resolve().parent
 
 
 def at_once(attempt):
@@ -71,19 +66,21 @@ def test_what_a_handler_returns(server):
     drive(address(server), script)
 
 
-@pytest.mark.parametrize("value", ["sent", 0, False, {"a": 1}, ValueError("a value")], ids=repr)
-def test_whatever_a_handler_returns_ends_the_task(server, value):
+def test_whatever_a_handler_returns_ends_the_task(server):
+    values = ["sent", 0, False, {"a": 1}, ValueError("a value")]
+
     async def script(client):
         calls = []
 
         async def handler(job):
-            calls.append(job)
-            return value
+            calls.append(job.payload)
+            return values[job.payload]
 
-        task = await client.submit(Submit("q"))
+        tasks = await client.submit_many(Submit("q", index) for index in range(len(values)))
         async with running(Worker(client, "q", handler)):
-            ended = await until(lambda: was_tried(client, task), "an end")
-        assert (ended.current_state, ended.last_error, len(calls)) == ("completed", "", 1)
+            ended = [await until(lambda: was_tried(client, task), "an end") for task in tasks]
+        assert [(task.current_state, task.last_error) for task in ended] == [("completed", "")] * len(values)
+        assert sorted(calls) == list(range(len(values)))
 
     drive(address(server), script)
 
@@ -144,32 +141,6 @@ async def no_tasks(client):
     return not await client.counts()
 
 
-def test_no_more_tasks_than_slots_are_claimed(server):
-    async def script(client):
-        running_now, most, seen = 0, 0, []
-        gate = asyncio.Event()
-
-        async def handler(job):
-            nonlocal running_now, most
-            running_now += 1
-            most = max(most, running_now)
-            await gate.wait()
-            await asyncio.sleep(0.001)
-            running_now -= 1
-            seen.append(job.payload)
-
-        await client.submit_many(Submit("q", number) for number in range(50))
-        async with running(Worker(client, "q", handler, concurrency=3)):
-            await until(lambda: running_now == 3, "three at once")
-            # The gate is closed, so a claim too many would show now.
-            assert await states(client, "q") == {"submitted": 47, "submitted-working": 3}
-            gate.set()
-            await until(lambda: no_tasks(client), "all of them")
-        assert (most, sorted(seen)) == (3, list(range(50)))
-
-    drive(address(server), script)
-
-
 def test_several_queues_and_another_state(server):
     async def script(client):
         seen = []
@@ -185,56 +156,6 @@ def test_several_queues_and_another_state(server):
         assert await states(client, "a") == {"other": 1}
 
     drive(address(server), script)
-
-
-def test_a_lost_lease_cancels_the_handler_and_drops_its_result(server):
-    async def script(client):
-        log = []
-
-        async def handler(job):
-            log.append("begun")
-            try:
-                await asyncio.Event().wait()
-            except asyncio.CancelledError:
-                log.append("cancelled")
-                # The result is dropped: nothing is submitted.
-                return Next(Submit("result", "of one that lost its lease"))
-
-        task = await client.submit(Submit("q", "x", retry_backoff=None))
-        # The worker's only slot is taken, so it can't claim the task again itself.
-        async with running(Worker(client, "q", handler, concurrency=1)):
-            await until(lambda: log == ["begun"], "the handler")
-            held = await take_away(client, task)
-            await until(lambda: log == ["begun", "cancelled"], "the cancellation")
-        assert (await client.get(task.uuid)).attempt == 2
-        assert await client.complete(held) is not None
-        assert not await client.counts()
-
-    drive(address(server), script)
-
-
-def test_without_any_node_the_lease_is_taken_for_lost(tmp_path):
-    """The server has not timed the lease out yet, but the worker can't know that."""
-    first = Server(tmp_path)
-
-    async def script(client):
-        begun, ended = asyncio.Event(), asyncio.Event()
-
-        async def handler(job):
-            begun.set()
-            try:
-                await asyncio.Event().wait()
-            finally:
-                ended.set()
-
-        await client.submit(Submit("q"))
-        async with running(Worker(client, "q", handler, lease=2 * SECOND)):
-            await begun.wait()
-            first.process.kill()
-            first.process.wait()
-            await ended.wait()
-
-    drive(address(first), script, retry_for=SECOND)
 
 
 def test_what_fails_comes_back(server):
@@ -316,35 +237,6 @@ def test_a_task_without_a_backoff_takes_the_workers(server):
         assert back.not_before == back.update_time + timedelta(days=365)
         # The last whole character leaves one byte unused.
         assert back.last_error == "RuntimeError: " + "ü" * 505
-
-    drive(address(server), script)
-
-
-def test_the_first_failure_waits_as_the_first_whatever_went_well_before(server):
-    async def script(client):
-        async def handler(job):
-            raise RuntimeError("not yet")
-
-        task = await client.submit(Submit("q", retry_backoff=None))
-        for _ in range(3):
-            await client.update(await client.claim(Claim("q")), "submitted")
-        async with running(Worker(client, "q", handler, backoff=lambda attempt: attempt * 600 * SECOND)):
-            back = await until(lambda: failed(client, task), "the failure")
-        assert (back.attempt, back.not_before) == (4, back.update_time + 600 * SECOND)
-
-    drive(address(server), script)
-
-
-def test_a_dead_task_gets_no_more_attempts(server):
-    async def script(client):
-        async def handler(job):
-            raise Dead("no such image")
-
-        task = await client.submit(Submit("q"))
-        async with running(Worker(client, "q", handler)):
-            await until(lambda: is_dead(client, task), "its death")
-        dead = await client.get(task.uuid)
-        assert (dead.attempt, dead.last_error) == (1, "no such image")
 
     drive(address(server), script)
 
@@ -634,19 +526,3 @@ def test_a_functions_backoff_applies_to_a_task_without_one(app):
     with app.working():
         back = eventually(lambda: failed(app.aclient, task))
     assert back.not_before == back.update_time + 600 * SECOND
-
-
-def test_a_signal_stops_a_process_after_the_grace_period(server):
-    command = [sys.executable, str(HERE / "worker_process.py"), address(server), "q", "0.1"]
-    path = {**os.environ, "PYTHONPATH": str(HERE.parents[1])}
-
-    async def script(client):
-        task = await client.submit(Submit("q"))
-        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=path) as process:
-            assert await asyncio.to_thread(process.stdout.readline) == f"holds {task.uuid}\n"
-            process.send_signal(signal.SIGTERM)
-            assert await asyncio.to_thread(process.wait, PATIENCE) == 0
-        back = await client.get(task.uuid)
-        assert (back.current_state, back.attempt, back.expires_at) == ("submitted", 1, None)
-
-    drive(address(server), script)

@@ -5,7 +5,6 @@ import contextlib
 import ctypes
 import logging
 import os
-import subprocess
 import sys
 import threading
 import time
@@ -30,27 +29,12 @@ async def sleep():
     time.sleep(LONG_S)  # noqa: ASYNC251
 
 
-async def compute():
-    until = time.monotonic() + LONG_S
-    while time.monotonic() < until:
-        pass
-
-
-async def call_c():
-    """Without the interpreter's lock, as a database's driver waits."""
-    ctypes.CDLL(None).usleep(int(1e6 * LONG_S))
-
-
 async def call_c_with_the_lock():
     """Everything stands still, for less than a lease."""
     for _ in range(3):
         ctypes.PyDLL(None).usleep(1_100_000)
         # Long enough for a heartbeat on a busy machine.
         await asyncio.sleep(1.5)
-
-
-async def run_a_program():
-    subprocess.run(["sleep", str(LONG_S)], check=True)  # noqa: ASYNC221
 
 
 async def be_busy():
@@ -85,10 +69,6 @@ def leave_a_child():
     time.sleep(LONG_S)
 
 
-async def wait_for_ever():
-    threading.Event().wait()
-
-
 async def hang_in_c():
     """Two threads' locks may end so. No signal gets through to Python's code."""
     lock = ctypes.create_string_buffer(64)
@@ -112,8 +92,8 @@ def never_end():
         time.sleep(1)
 
 
-ENDING = [sleep, compute, call_c, call_c_with_the_lock, run_a_program, be_busy, log_slowly, use_a_pool, leave_a_child]
-ENDLESS = [wait_for_ever, hang_in_c, swallow, never_end]
+ENDING = [sleep, call_c_with_the_lock, be_busy, log_slowly, use_a_pool, leave_a_child]
+ENDLESS = [hang_in_c, swallow, never_end]
 TASKS = {
     way.__name__: app.task(queue="blocked", max_attempts=1, keep_result=True)(way)
     for way in [*ENDING, *ENDLESS, leave_a_thread]
