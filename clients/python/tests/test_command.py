@@ -9,7 +9,7 @@ import time
 import pytest
 from driving import address, process_exists
 from polling import until
-from servers import BINARY, PATIENCE, environment
+from servers import BINARY, PATIENCE, environment, free_ports
 
 from corndogs_client import SyncClient
 from corndogs_client.app import App
@@ -36,14 +36,15 @@ SCHEDULES = "from corndogs_client._command import schedules; schedules()"
 
 
 @pytest.fixture
-def shop(tmp_path, server):
-    """A folder with an app, and a way to run commands there."""
+def shop(tmp_path, request):
+    """A folder with an app, and a way to run commands there. They have a server if the test uses that fixture."""
+    port = request.getfixturevalue("server").port if "server" in request.fixturenames else free_ports(1)[0]
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop" / "tasks.py").write_text(TASKS, encoding="utf-8")
     started = []
 
     def start(*arguments, command=WORKER):
-        variables = environment(CORNDOGS_ADDRESS=address(server), PYTHONPATH=os.pathsep.join(sys.path))
+        variables = environment(CORNDOGS_ADDRESS=f"127.0.0.1:{port}", PYTHONPATH=os.pathsep.join(sys.path))
         with open(tmp_path / "log", "a", encoding="utf-8") as log:
             run = [sys.executable, "-c", command, *arguments]
             started.append(subprocess.Popen(run, cwd=tmp_path, env=variables, stderr=log, stdout=log))

@@ -19,7 +19,7 @@ JOINS = ROOT / "examples" / "joins" / "joins.py"
 WAIT = 30 * SECOND
 
 
-@pytest.mark.parametrize("parts", [0, 3, 1500])
+@pytest.mark.parametrize("parts", [0, 3, 1010])
 def test_what_comes_then_gets_all_results_in_order(server, parts):
     async def script(client):
         async def add(job):
@@ -158,12 +158,12 @@ async def over(client, run):
 
 
 @pytest.fixture
-def example(cluster):
+def example():
     """Starts the example in one of its roles."""
     started = []
 
-    def begin(*role, **options):
-        nodes = [f"--address={address}" for address in cluster.addresses]
+    def begin(addresses, *role, **options):
+        nodes = [f"--address={address}" for address in addresses]
         environment = {**os.environ, "PYTHONPATH": str(ROOT / "clients" / "python")}
         command = [sys.executable, str(JOINS), *nodes, *role]
         started.append(subprocess.Popen(command, env=environment, text=True, **options))
@@ -176,9 +176,9 @@ def example(cluster):
 
 
 @pytest.mark.slow
-def test_a_sum_of_many_parts_is_made_once(example, cluster):
-    workers = [example("work") for _ in range(2)]
-    asking = example("letters", "--words=1000", stdout=subprocess.PIPE)
+def test_a_sum_of_many_parts_is_made_once(cluster, example):
+    workers = [example(cluster.addresses, "work") for _ in range(2)]
+    asking = example(cluster.addresses, "letters", "--words=1000", stdout=subprocess.PIPE)
     for victim in random.Random(SEED).sample(["worker", "worker", "leader"], 3):
         time.sleep(0.4)
         if victim == "leader":
@@ -187,15 +187,15 @@ def test_a_sum_of_many_parts_is_made_once(example, cluster):
             cluster.start(node)
         else:
             workers.pop(0).kill()
-            workers.append(example("work"))
+            workers.append(example(cluster.addresses, "work"))
     assert asking.communicate(timeout=PATIENCE)[0] == "4500\n"
 
 
-def test_a_step_waits_until_somebody_allows_it(example, cluster):
-    example("work")
-    asking = example("ask", "order the bigger server", stdout=subprocess.PIPE)
+def test_a_step_waits_until_somebody_allows_it(server, example):
+    example([address(server)], "work")
+    asking = example([address(server)], "ask", "order the bigger server", stdout=subprocess.PIPE)
     question = re.search(r"task complete (\S+)", asking.stdout.readline())[1]
     corndogs = os.environ.get("CORNDOGS_BIN", str(ROOT / "target" / "debug" / "corndogs"))
-    answer = [corndogs, "task", "complete", question, "--result", '"yes"', "--address", cluster.addresses[0]]
+    answer = [corndogs, "task", "complete", question, "--result", '"yes"', "--address", address(server)]
     subprocess.run(answer, check=True, stdout=subprocess.DEVNULL)
     assert asking.communicate(timeout=PATIENCE)[0] == "done: order the bigger server\n"

@@ -72,20 +72,16 @@ def test_workers_report_the_packages_version():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("source", ["wheel", "git"])
-def test_installed_package_runs_the_readmes_example(source, tmp_path, server):
+def test_installed_package_runs_the_readmes_example(tmp_path, server):
     repository, home = tmp_path / "repository", tmp_path / "venv"
     shutil.copytree(PYTHON_CLIENT, repository / "clients" / "python")
     shutil.copy(ROOT / ".gitignore", repository)
     offline = ["--quiet", "--no-deps", "--no-index", "--no-build-isolation"]
-    if source == "git":
-        for command in (["init"], ["add", "."], ["commit", "-m", "Add the client"]):
-            run("git", "-c", "user.name=test", "-c", "user.email=test@example.com", *command, cwd=repository)
-        package = f"git+{repository.as_uri()}#subdirectory=clients/python"
-    else:
-        module("pip", "wheel", *offline, "./clients/python", cwd=repository)
-        [package] = repository.glob("corndogs_client-*.whl")
-        assert_wheel_is_complete(package)
+    for command in (["init"], ["add", "."], ["commit", "-m", "Add the client"]):
+        run("git", "-c", "user.name=test", "-c", "user.email=test@example.com", *command, cwd=repository)
+    module("pip", "wheel", *offline, f"git+{repository.as_uri()}#subdirectory=clients/python", cwd=tmp_path)
+    [package] = tmp_path.glob("corndogs_client-*.whl")
+    assert_wheel_is_complete(package)
     bare_venv.make(home)
     [site] = home.glob("lib/python*/site-packages")
     module("pip", "install", *offline, "--target", site, package, cwd=tmp_path)

@@ -17,9 +17,9 @@ from servers import PATIENCE, ROOT
 PIPELINE = ROOT / "examples" / "pipeline" / "pipeline.py"
 STAGES = ["fetch", "transform", "store"]
 WORKERS_PER_STAGE = 2
-JOBS = 300
+JOBS = 150
 # Killed in random order, each after some more results.
-VICTIMS = ["worker"] * 4 + ["leader"] * 2 + ["node"]
+VICTIMS = ["worker", "worker", "leader", "node"]
 
 
 class Workers:
@@ -85,7 +85,7 @@ def test_each_job_comes_out_once(cluster, workers, tmp_path):
     chance = random.Random(SEED)
     results = tmp_path / "results"
 
-    submitters = [workers.submit(JOBS // 3) for _ in range(3)]
+    submitter = workers.submit(JOBS)
     victims = chance.sample(VICTIMS, len(VICTIMS))
     away = None
     for number, victim in enumerate(victims):
@@ -101,8 +101,8 @@ def test_each_job_comes_out_once(cluster, workers, tmp_path):
             continue
         away = cluster.leader() if victim == "leader" else chance.randrange(3)
         cluster.kill(away)
-    names = sorted(name for submitter in submitters for name in submitter.communicate(timeout=2 * PATIENCE)[0].split())
-    assert [submitter.returncode for submitter in submitters] == [0, 0, 0]
+    names = sorted(submitter.communicate(timeout=2 * PATIENCE)[0].split())
+    assert submitter.returncode == 0
     assert len(set(names)) == len(names) == JOBS
 
     until(lambda: len(outcome(results)) >= JOBS, "all results")

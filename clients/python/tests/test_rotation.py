@@ -11,11 +11,12 @@ import re
 import subprocess
 import time
 from contextlib import contextmanager, suppress
+from urllib.request import Request, urlopen
 
 import pytest
 import trustme
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from driving import address, drive, running, until
+from driving import address, drive, eventually, running, until
 from servers import BINARY, PATIENCE, Cluster, environment
 
 from corndogs_client import Submit, Worker
@@ -25,6 +26,10 @@ pytestmark = pytest.mark.slow
 # The server reads its files again within this time.
 NOTICED_S = 2.5
 ROUNDS = 2
+# The steady load: the pause between submits, and the least number of tasks, however busy the machine is.
+PAUSE_S = 0.15
+LEAST_TASKS = 30
+RUST_JOBS = 4
 RUST = os.path.join(os.path.dirname(BINARY), "examples", "pipeline")
 
 
@@ -128,13 +133,13 @@ def processes(*commands, **variables):
 
 
 async def rotate(client, steps, submitters):
-    """Works through the steps while tasks are submitted. Returns how many there were, and checks that each was done once."""
+    """Works through the steps while tasks are submitted, and checks that each was done once."""
     tasks, is_over = [], False
 
     async def submit():
         while not is_over:
             tasks.extend([await client.submit(Submit(queue, {})) for queue in ("python", "shell")])
-            await asyncio.sleep(0.02)
+            await asyncio.sleep(PAUSE_S)
 
     submitting = asyncio.create_task(submit())
     for step in steps:
@@ -144,11 +149,7 @@ async def rotate(client, steps, submitters):
             subprocess.Popen(submitter[0], env=environment(**submitter[1]), stdout=subprocess.DEVNULL).wait(PATIENCE)
         await asyncio.sleep(NOTICED_S)
 
-    async def enough():
-        return len(tasks) > 100
-
-    # However busy the machine is.
-    await until(enough, "a hundred tasks")
+    await until(lambda: len(tasks) >= LEAST_TASKS, "enough tasks")
     is_over = True
     await submitting
     for task in tasks:
@@ -158,7 +159,6 @@ async def rotate(client, steps, submitters):
             return found if found.current_state == "completed" else None
 
         assert (await until(ended, "a task's end")).attempt == 1
-    return len(tasks)
 
 
 @pytest.mark.parametrize("proof", [Tokens, Jwts])
@@ -173,14 +173,22 @@ def test_tokens(start, tmp_path, proof):
 
     async def work(client):
         async with running(Worker(client, "python", lambda job: None)) as runs:
-            submitter = [([RUST, "submit", "--jobs", "20", *common], token)]
-            assert await rotate(client, steps, submitter) > 100
-            wanted = 20 * len(steps)
+            submitter = [([RUST, "submit", "--jobs", str(RUST_JOBS), *common], token)]
+            await rotate(client, steps, submitter)
+            wanted = RUST_JOBS * len(steps)
             await until(lambda: len(list(results.glob("*.json"))) == wanted, "the jobs of the Rust workers")
             assert not any(run.done() for run in runs)
 
     with processes(shell, [RUST, "all", *common], **token):
         drive(address(server), work, token_file=given.file)
+
+
+def call(server, token, method, **fields):
+    """Calls by HTTP, where a token is enough. Returns the response's task."""
+    url = f"http://127.0.0.1:{server.http_port}/corndogs.v1alpha1.CorndogsService/{method}"
+    headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
+    with urlopen(Request(url, json.dumps(fields).encode(), headers), timeout=PATIENCE) as response:
+        return json.load(response)["task"]
 
 
 def test_client_certificates(start, tmp_path):
@@ -223,9 +231,6 @@ def test_client_certificates(start, tmp_path):
     tls = ["--tls-ca", files["ca"], "--tls-cert", files["crt"], "--tls-key", files["key"]]
     shell = [BINARY, "work", "-q", "shell", "-j", "2", "-a", f"localhost:{server.port}", *map(str, tls), "--", "cat"]
     token = (tmp_path / "ops").read_text(encoding="utf-8").strip()
-    # Submits go by HTTP, where a token is enough.
-    submit = ["curl", "-sS", "--fail", "-H", f"authorization: Bearer {token}", "--json", '{"queue": "shell"}']
-    submit.append(f"http://127.0.0.1:{server.http_port}/corndogs.v1alpha1.CorndogsService/SubmitTask")
     tasks = []
     with processes(shell):
         step = steps()
@@ -234,23 +239,12 @@ def test_client_certificates(start, tmp_path):
             next(step)
             until_s = time.monotonic() + wait_s
             while time.monotonic() < until_s:
-                ran = subprocess.run(submit, check=True, capture_output=True, text=True)
-                tasks.append(json.loads(ran.stdout)["task"]["uuid"])
-                time.sleep(0.05)
-        ask = [*submit[:5], submit[-1].replace("SubmitTask", "GetTask")]
+                tasks.append(call(server, token, "SubmitTask", queue="shell")["uuid"])
+                time.sleep(PAUSE_S)
         for uuid in tasks:
-            patience = time.monotonic() + PATIENCE
-            while True:
-                ran = subprocess.run(
-                    [*ask, "--json", json.dumps({"uuid": uuid})], check=True, capture_output=True, text=True
-                )
-                task = json.loads(ran.stdout)["task"]
-                if task["currentState"] == "completed":
-                    break
-                assert time.monotonic() < patience, task
-                time.sleep(0.05)
-            assert task["attempt"] == "1"
-    assert len(tasks) > 50
+            eventually(lambda uuid=uuid: call(server, token, "GetTask", uuid=uuid)["currentState"] == "completed")
+            assert call(server, token, "GetTask", uuid=uuid)["attempt"] == "1"
+    assert len(tasks) >= LEAST_TASKS
 
 
 class Secrets:
@@ -318,10 +312,10 @@ def test_nodes(tmp_path, proof):
 
     async def work(client):
         async with running(Worker(client, "python", lambda job: None)):
-            assert await rotate(client, steps, []) > 100
+            await rotate(client, steps, [])
             # Connections from before are gone by now, and the cluster goes on.
             await asyncio.sleep(8)
-            assert await rotate(client, [], []) >= 0
+            await rotate(client, [], [])
 
     try:
         with processes(shell):

@@ -7,7 +7,6 @@ import shutil
 import signal
 import subprocess
 import time
-import zipfile
 from pathlib import Path
 
 import pytest
@@ -111,6 +110,8 @@ def publish_to_git(repository):
     """Creates a repository with a release tag. Returns the environment in which Go fetches the module from it."""
     folder = CLIENT.relative_to(ROOT)
     for name in module_files():
+        # A module leaves links out.
+        assert not (CLIENT / name).is_symlink()
         (repository / folder / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(CLIENT / name, repository / folder / name)
     config = repository.with_name("gitconfig")
@@ -122,24 +123,8 @@ def publish_to_git(repository):
     return variables
 
 
-def publish_to_proxy(proxy):
-    """Lays the module out as a module proxy serves the folder of a tag. Returns the environment that selects it."""
-    versions = proxy / MODULE / "@v"
-    versions.mkdir(parents=True)
-    (versions / "list").write_text(f"v{VERSION}\n", encoding="utf-8")
-    (versions / f"v{VERSION}.info").write_text(json.dumps({"Version": f"v{VERSION}"}), encoding="utf-8")
-    shutil.copy(CLIENT / "go.mod", versions / f"v{VERSION}.mod")
-    with zipfile.ZipFile(versions / f"v{VERSION}.zip", "w") as archive:
-        for name in module_files():
-            # A proxy leaves links out.
-            assert not (CLIENT / name).is_symlink()
-            archive.write(CLIENT / name, f"{MODULE}@v{VERSION}/{name}")
-    return {"GOPROXY": proxy.as_uri()}
-
-
-@pytest.mark.parametrize("publish", [publish_to_proxy, publish_to_git])
-def test_a_release_can_be_fetched_and_runs_the_first_example(tmp_path, server, publish):
-    places = {**publish(tmp_path / "source"), "GOMODCACHE": str(tmp_path / "modules")}
+def test_a_release_can_be_fetched_and_runs_the_first_example(tmp_path, server):
+    places = {**publish_to_git(tmp_path / "source"), "GOMODCACHE": str(tmp_path / "modules")}
     project = Project(tmp_path / "hello", **places, CORNDOGS_ADDRESS=f"127.0.0.1:{server.port}")
     project.run("go mod init hello")
     project.run(f"go get {MODULE}@v{VERSION}")

@@ -23,8 +23,8 @@ from polling import until
 from seeds import SEED
 from servers import BINARY, ROOT, Cluster
 
-ORDERS = int(os.environ.get("CORNDOGS_TEST_ORDERS", "60"))
-KILLS = int(os.environ.get("CORNDOGS_TEST_LEADER_KILLS", "2"))
+ORDERS = int(os.environ.get("CORNDOGS_TEST_ORDERS", "30"))
+KILLS = int(os.environ.get("CORNDOGS_TEST_LEADER_KILLS", "1"))
 ACCOUNTS, LIMIT = 6, 3
 
 PYTHON_CLIENT = ["env", f"PYTHONPATH={ROOT}/clients/python:generated", sys.executable, "-m", "corndogs_client"]

@@ -24,18 +24,14 @@ def test_log_has_the_output_and_the_exception(shared_server: Server, options: tu
     assert lines.count("ValueError: no such customer") == 1
 
 
-def test_killed_task_process_loses_nothing(shared_server: Server) -> None:
-    with worker(shared_server, "--logs", "failed", *PROCESSES) as trial:
-        uuid, _ = run_until_dead(trial, "talk", how="crash")
-        assert wait_for_log(trial, uuid, "last words") == OUTPUT
-
-
-def test_failed_subprocess_of_a_task_process_explains_itself(
+def test_task_process_keeps_the_output_of_a_subprocess_and_loses_nothing_when_killed(
     shared_server: Server, capfd: pytest.CaptureFixture[str]
 ) -> None:
     with worker(shared_server, "--logs", "failed", *PROCESSES) as trial:
         uuid, _ = run_until_dead(trial, "convert")
         lines = wait_for_log(trial, uuid, "CalledProcessError")
+        uuid, _ = run_until_dead(trial, "talk", how="crash")
+        assert wait_for_log(trial, uuid, "last words") == OUTPUT
     assert sorted(lines[:3]) == ["converting", "frame 1", "no space left"]
     out, err = capfd.readouterr()
     assert "converting\nframe 1\n" in out
