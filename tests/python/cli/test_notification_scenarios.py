@@ -11,7 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
 import pytest
-from servers import PATIENCE, Server, ServerClock, metric
+from polling import PATIENCE, until
+from servers import Server, ServerClock, metric
 from test_cli import FAILED
 from test_notifications import history, serve_webhook
 from test_on_call import Node
@@ -57,6 +58,8 @@ def calls(function, error):
 
 HEALTHY, BAD = [], []
 ROUTINE = "mailbox unavailable"
+# The leader checks for incidents every 10 s of its clock, which it reads four times per real second.
+CHECK_INTERVAL_S, CLOCK_POLL_S = 10, 0.25
 
 
 def healthy(scenario):
@@ -346,13 +349,6 @@ def backup_fails(q, minute):
         q.node.run("backup", "--to", f"{place}/")
 
 
-def wait_for(holds):
-    patience = time.monotonic() + PATIENCE
-    while not holds():
-        assert time.monotonic() < patience
-        time.sleep(0.03)
-
-
 @dataclass
 class Stage:
     home: object
@@ -365,9 +361,10 @@ class Stage:
         self.clock = ServerClock(self.home)
         self.server = Server(self.home, "--notify-url", self.webhook.url, "--timeout-sweep", "50ms", *self.options, clock=self.clock)
         self.node = Node(self.server.port)
+        self.last_count, self.advanced_to, self.is_confirmed = 0, 0, False
         while not self.checks():
-            self.clock.advance(10)
-            time.sleep(0.1)
+            self.clock.advance(CHECK_INTERVAL_S)
+            time.sleep(CLOCK_POLL_S)
         self.clock.start_minute()
         return self
 
@@ -377,6 +374,20 @@ class Stage:
     def checks(self):
         count = metric(self.server.http_port, "corndogs_incident_checks_total")
         return count if count > 0 else 0
+
+    def advance_and_await_check(self, seconds):
+        """A scrape costs more than a check, so the last count is reused once it is confirmed, until another check can be due."""
+        is_recent = self.clock.now() - self.advanced_to < CHECK_INTERVAL_S / 2
+        before = self.last_count if is_recent and self.is_confirmed else self.checks()
+        self.is_confirmed = is_recent and before == self.last_count
+        self.advanced_to = self.clock.now() + seconds
+        self.clock.advance(seconds)
+        time.sleep(0.8 * CLOCK_POLL_S)
+        patience = time.monotonic() + PATIENCE
+        while (count := self.checks()) <= before:
+            assert time.monotonic() < patience
+            time.sleep(0.3 * CLOCK_POLL_S)
+        self.last_count = count
 
     def routine_work(self, queue):
         """One task a second, in a state of its own. Every 97th fails all three attempts."""
@@ -399,16 +410,16 @@ class Stage:
     def play(self, scenarios, minutes):
         """Returns the lines of the messages, each with its minute."""
         queues, lines = {scenario: Queue(self, scenario.__name__) for scenario in scenarios}, []
+        # The server may have restarted since the last call.
+        self.is_confirmed = False
         for half in range(int(2 * minutes)):
             for scenario, queue in queues.items():
                 scenario(queue, half / 2)
             began = time.monotonic()
             for queue in self.background:
                 self.routine_work(queue)
-            checks = self.checks()
-            self.clock.advance(max(10, 30 - (time.monotonic() - began)))
-            wait_for(lambda: self.checks() > checks)
-            wait_for(lambda: not self.node.call("ListTasks", filter={"queue": "corndogs.notifications"}).get("tasks"))
+            self.advance_and_await_check(max(CHECK_INTERVAL_S, 30 - (time.monotonic() - began)))
+            until(lambda: not self.node.call("ListTasks", filter={"queue": "corndogs.notifications"}).get("tasks"))
             for uuid in list(self.webhook.accepted):
                 text = json.loads(self.webhook.accepted.pop(uuid)[1])["text"]
                 lines += [((half + 1) / 2, self.with_causes(line)) for line in text.splitlines()]
@@ -465,10 +476,26 @@ def test_ordinary_use_sends_nothing(tmp_path):
         stage.node.run("overview", "--check")
 
 
+# Failures could be merged into another queue's incident. Other problems only share its messages' throttle, so one is enough
+# here, and test_routine_failures.py plays the rest beside another queue's failures.
+BESIDE_AN_INCIDENT = {
+    "many_more_die",
+    "every_fifth_dies",
+    "second_cause",
+    "nightly_job_fails_every_attempt",
+    "deaths_stop_without_a_requeue",
+    "dead_tasks_are_requeued",
+    "poison_task",
+    "urgent_queue_recovers",
+}
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("has_incident", [False, True], ids=["alone", "beside_a_small_incident"])
 def test_problems_are_reported_in_time(tmp_path, has_incident):
+    cases = [case for case in BAD if not has_incident or case[0].__name__ in BESIDE_AN_INCIDENT]
+    assert len(cases) == len(BESIDE_AN_INCIDENT if has_incident else BAD)
     # Each has its own server, so that the messages of one don't throttle those of another. They mostly wait.
     with ThreadPoolExecutor(8) as pool:
-        found = list(filter(None, pool.map(lambda case: mistakes(tmp_path, *case, has_incident), BAD)))
+        found = list(filter(None, pool.map(lambda case: mistakes(tmp_path, *case, has_incident), cases)))
     assert not found, "\n".join(found)

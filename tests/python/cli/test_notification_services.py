@@ -38,12 +38,30 @@ def ntfy(body):
     return body.decode()
 
 
+def slack(body):
+    assert json.loads(body)["cluster"]["name"] == "shop/eu_1"
+    return json.loads(body)["text"]
+
+
+def start_with_test_message(start, clock, webhook, read):
+    """Checks that the message starts with the name and id of its cluster. Returns the node and that id."""
+    options = ["--notify-url", webhook.url, "--notify-format", read.__name__.replace("_", "-")]
+    node = Node(start(*options, "--cluster-name", "shop/eu_1", clock=clock).port)
+    assert run("notifications", "test", *node.address).returncode == 0
+    text, digits = read(webhook.accepted.popitem()[1][1]), node.json("cluster", "status")["cluster_id"][:8]
+    assert "test message" in text and f"shop/eu_1 ({digits})" in text.splitlines()[0]
+    return node, digits
+
+
+def test_slack_message_starts_with_the_name_and_id_of_its_cluster(start, clock):
+    with serve_webhook() as webhook:
+        start_with_test_message(start, clock, webhook, slack)
+
+
 @pytest.mark.parametrize("read", [google_chat, discord, teams, ntfy])
 def test_a_flood_of_hostile_text_fits_the_service(start, clock, read):
     with serve_webhook() as webhook:
-        node = Node(start("--notify-url", webhook.url, "--notify-format", read.__name__.replace("_", "-"), clock=clock).port)
-        assert run("notifications", "test", *node.address).returncode == 0
-        assert "test message" in read(webhook.accepted.popitem()[1][1])
+        node, digits = start_with_test_message(start, clock, webhook, read)
         for letter in "abcdefghijkl":
             kill_tasks(node, f"{letter} {HOSTILE} {'é' * 64}", 5, f"{letter * 3} {HOSTILE}")
         advance_until(clock, lambda: webhook.accepted)
@@ -51,22 +69,7 @@ def test_a_flood_of_hostile_text_fits_the_service(start, clock, read):
     text = read(body)
     assert headers["content-type"].startswith("text/plain" if read is ntfy else "application/json")
     assert "everyone" in text and not re.search(r"@everyone|<!|<users|<at>|https://example|\{\{", text)
-    assert node.json("cluster", "status")["cluster_id"][:8] in text
-
-
-def slack(body):
-    assert json.loads(body)["cluster"]["name"] == "shop/eu_1"
-    return json.loads(body)["text"]
-
-
-@pytest.mark.parametrize("read", [slack, google_chat, discord, teams, ntfy])
-def test_message_starts_with_the_name_and_id_of_its_cluster(start, read):
-    with serve_webhook() as webhook:
-        options = ["--notify-url", webhook.url, "--notify-format", read.__name__.replace("_", "-")]
-        node = Node(start(*options, "--cluster-name", "shop/eu_1").port)
-        assert run("notifications", "test", *node.address).returncode == 0
-    digits = node.json("cluster", "status")["cluster_id"][:8]
-    assert f"shop/eu_1 ({digits})" in read(webhook.accepted.popitem()[1][1]).splitlines()[0]
+    assert digits in text
 
 
 @pytest.mark.parametrize("name", ["@everyone", "a`b", "a\nb", "n" * 65])

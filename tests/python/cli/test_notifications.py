@@ -162,33 +162,40 @@ def troubled_backup(tmp_path, clock, webhook):
         cluster.stop()
 
 
+def assert_reports_only_its_own_incidents(node, channel, clock, original_ids, original_cluster):
+    advance_until(clock, lambda: {"late opened", "node resolved"} & set(channel.events()))
+    node.call("CancelTasks", target={"filter": {"queue": "unserved"}, "everything": True})
+    advance_until(clock, lambda: "late resolved" in channel.events())
+    assert original_ids.isdisjoint(one["id"] for body in channel.bodies() for one in body["incidents"])
+    assert not [one for one in channel.events() if "node" in one]
+    assert original_cluster not in {body["cluster"]["id"] for body in channel.bodies()}
+    assert "node" in {one["kind"] for one in history(node) if one.get("until")}
+    assert node.json("overview")["dead"] == 1
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("nodes", [1, 3])
-def test_restored_copy_reports_only_its_own_incidents(troubled_backup, start, tmp_path_factory, clock, nodes):
-    (backup, original_ids, original_cluster), home = troubled_backup, tmp_path_factory.mktemp("copy")
+def test_restored_copies_report_only_their_own_incidents(troubled_backup, start, tmp_path_factory, clock):
+    backup, *original = troubled_backup
+
+    def restored(*options):
+        home = tmp_path_factory.mktemp("copy")
+        assert run("restore", backup, "--data-dir", home / "data").returncode == 0
+        return start(*options, home=home, clock=clock)
+
+    # Without a webhook, the pending message is dropped.
+    silent = restored()
+    advance_until(clock, lambda: "webhook" not in Node(silent.port).incidents())
+    assert silent.stop() == 0
+
+    with serve_webhook() as channel:
+        single = restored("--notify-url", channel.url)
+        assert_reports_only_its_own_incidents(Node(single.port), channel, clock, *original)
+        assert single.stop() == 0
+
     with serve_webhook() as channel, contextlib.ExitStack() as stack:
-        if nodes == 1:
-            assert run("restore", backup, "--data-dir", home / "data").returncode == 0
-            node = Node(start("--notify-url", channel.url, home=home, clock=clock).port)
-        else:
-            copy = Cluster(home, "--notify-url", channel.url, "--restore-from", backup, clock=clock)
-            stack.callback(copy.stop)
-            node = Node(copy.ports[0])
-        advance_until(clock, lambda: {"late opened", "node resolved"} & set(channel.events()))
-        node.call("CancelTasks", target={"filter": {"queue": "unserved"}, "everything": True})
-        advance_until(clock, lambda: "late resolved" in channel.events())
-        assert original_ids.isdisjoint(one["id"] for body in channel.bodies() for one in body["incidents"])
-        assert not [one for one in channel.events() if "node" in one]
-        assert original_cluster not in {body["cluster"]["id"] for body in channel.bodies()}
-        assert "node" in {one["kind"] for one in history(node) if one.get("until")}
-        assert node.json("overview")["dead"] == 1
-
-
-@pytest.mark.slow
-def test_restored_copy_without_a_webhook_drops_the_pending_message(troubled_backup, start, tmp_path, clock):
-    assert run("restore", troubled_backup[0], "--data-dir", tmp_path / "data").returncode == 0
-    node = Node(start(home=tmp_path, clock=clock).port)
-    advance_until(clock, lambda: "webhook" not in node.incidents())
+        three = Cluster(tmp_path_factory.mktemp("copy"), "--notify-url", channel.url, "--restore-from", backup, clock=clock)
+        stack.callback(three.stop)
+        assert_reports_only_its_own_incidents(Node(three.ports[0]), channel, clock, *original)
 
 
 def test_availability_check_ignores_dead_tasks_and_fails_without_a_quorum(cluster):

@@ -28,6 +28,14 @@ OTHER_WANTS = {
     "deaths_stop_without_a_requeue": [Want(1, 3, "40"), Want(4, 9, r"Resolved.*4\d tasks are still dead")],
     "dead_tasks_are_requeued": [Want(0, 2, "no such product")],
 }
+# These last as long as the acceptable wait. Its default of 15 minutes is tested in test_notification_scenarios.py.
+SHORT_WAIT = ("--acceptable-wait", "4m")
+WANTS_WITH_SHORT_WAIT = {
+    "no_worker": [Want(4, 6, "no worker is connected")],
+    "all_slots_hang": [Want(4, 6, "late|held")],
+    "no_worker_has_the_function": [Want(4, 7, "decline 3 tasks; details")],
+    "forgotten_pause": [Want(4, 6, "paused")],
+}
 
 
 def without_tenth_death(lines):
@@ -50,8 +58,8 @@ def repair(stage, name):
 
 def mistakes_in_two_rounds(home, scenario, wants, is_resolved):
     name = scenario.__name__
-    wants = OTHER_WANTS.get(name, wants)
-    with serve_webhook() as webhook, Stage(home / name, webhook) as stage:
+    wants = (OTHER_WANTS | WANTS_WITH_SHORT_WAIT).get(name, wants)
+    with serve_webhook() as webhook, Stage(home / name, webhook, SHORT_WAIT if name in WANTS_WITH_SHORT_WAIT else ()) as stage:
         stage.start_background(name if name in IN_OWN_QUEUE else "mail")
         first = without_tenth_death(stage.play([scenario], wants[-1].latest + 1))
         repair(stage, name)
