@@ -3,9 +3,10 @@
 import base64
 import json
 import subprocess
+import urllib.request
 
 import pytest
-from servers import BINARY, environment, free_ports
+from servers import BINARY, PATIENCE, environment, free_ports
 
 DONE, FAILED, USAGE = 0, 1, 2
 UNKNOWN = "0192f5e0-1234-7abc-8def-0123456789ab"
@@ -35,10 +36,23 @@ class Cli:
     def task(self, *arguments, **rest):
         return self.json(*arguments, **rest)["task"]
 
+    def call(self, method, headers=None, **body):
+        """A call over HTTP, for staging a situation: it takes a tenth of a command's CPU time."""
+        url = f"http://{self.address[1]}/corndogs.v1alpha1.CorndogsService/{method}"
+        request = urllib.request.Request(url, json.dumps(body).encode(), {"content-type": "application/json", **(headers or {})})
+        with urllib.request.urlopen(request, timeout=PATIENCE) as response:
+            return json.load(response)
+
 
 @pytest.fixture
 def cli(server):
     return Cli(server.port)
+
+
+@pytest.fixture
+def offline():
+    """For commands that must end before they connect."""
+    return Cli(free_ports(1)[0])
 
 
 def target(task):
@@ -157,7 +171,7 @@ def test_what_a_task_may_carry(cli):
 
 def test_dead_tasks_of_a_cause(cli):
     for message in ["disk full", "order 1 has no address", "order 2 has no address", ""]:
-        cli.run("task", "submit", "-q", "mail", "--max-attempts", "1")
+        cli.call("SubmitTask", queue="mail", maxAttempts=1)
         task = cli.task("task", "claim", "-q", "mail")
         cli.run("task", "fail", *target(task), "--attempt", str(task["attempt"]), "--message", message)
     causes = cli.json("dead", "causes", "-q", "mail")["causes"]
@@ -236,8 +250,8 @@ def test_addresses(server, cli):
         ["queue", "names", "--address", "host:port:port"],
     ],
 )
-def test_usage(cli, arguments):
-    ran = cli.run(*arguments, code=USAGE, address=[])
+def test_usage(offline, arguments):
+    ran = offline.run(*arguments, code=USAGE, address=[] if "--address" in arguments else None)
     assert not ran.stdout
 
 
@@ -256,9 +270,9 @@ def test_people_read_lines(cli):
     assert b"total_task_count" in cli.run("queue", "names").stdout
 
 
-def test_help_and_version(cli):
-    commands = cli.run("--help", address=[]).stdout
+def test_help_and_version(offline):
+    commands = offline.run("--help", address=[]).stdout
     assert b"\n  task " in commands and b"submit-task" not in commands
-    assert b"\n  submit " in cli.run("task", "--help", address=[]).stdout
-    assert b"Usage: corndogs task submit " in cli.run("submit-task", "--help", address=[]).stdout
-    assert cli.run("--version", address=[]).stdout.startswith(b"corndogs ")
+    assert b"\n  submit " in offline.run("task", "--help", address=[]).stdout
+    assert b"Usage: corndogs task submit " in offline.run("submit-task", "--help", address=[]).stdout
+    assert offline.run("--version", address=[]).stdout.startswith(b"corndogs ")

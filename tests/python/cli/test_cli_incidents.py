@@ -28,19 +28,18 @@ def noted(cli, *command, **rest):
     return cli.run(*command, **rest).stderr.decode()
 
 
-def die(cli, queue, message, *options):
+def die(cli, queue, message, **metadata):
     """A task that dies of this."""
-    cli.run("task", "submit", "-q", queue, "--max-attempts", "1", *options)
-    task = cli.task("task", "claim", "-q", queue, "--worker", "pay-1")
-    cli.run("task", "fail", task["uuid"], "--message", message)
-    return task["uuid"]
+    cli.call("SubmitTask", queue=queue, maxAttempts=1, metadata=metadata)
+    task = cli.call("GetNextTask", queue=queue, worker="pay-1")["task"]
+    cli.call("FailTask", uuid=task["uuid"], message=message)
 
 
 def outage(cli):
     """Payments fail in two queues, of one cause."""
     for tenant in ["acme", "acme", "ben"]:
-        die(cli, "charges", f"no answer from pay.example within {len(tenant)} s", "--metadata", f"tenant={tenant}")
-    die(cli, "refunds", "no answer from pay.example within 30 s", "--metadata", "tenant=acme")
+        die(cli, "charges", f"no answer from pay.example within {len(tenant)} s", tenant=tenant)
+    die(cli, "refunds", "no answer from pay.example within 30 s", tenant="acme")
     die(cli, "refunds", "the card has expired")
 
 

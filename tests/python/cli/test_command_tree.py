@@ -25,9 +25,9 @@ def submit(cli, *options):
 
 
 def dead_task(cli):
-    uuid = submit(cli, "--max-attempts", "1", "--priority", "9")
-    cli.run("task", "claim", "-q", "mail")
-    cli.run("task", "fail", uuid, "--message", "no route")
+    uuid = cli.call("SubmitTask", queue="mail", maxAttempts=1, priority=9)["task"]["uuid"]
+    cli.call("GetNextTask", queue="mail")
+    cli.call("FailTask", uuid=uuid, message="no route")
     return uuid
 
 
@@ -110,8 +110,7 @@ def test_each_rate_limit_replaces_the_previous_one(server):
         queue = cli.json("queue", "get", "mail")
         return queue["settings"]["max_claims_per_s"], [(one["amount"], one["per"]) for one in queue["limits"]]
 
-    for _ in range(5):
-        submit(cli)
+    cli.call("SubmitTasks", tasks=[{"queue": "mail"}] * 5)
     assert set_rate("10/s") == (10, [(10, 1)])
     assert set_rate("100/min") == (0, [(100, 60)])
     assert set_rate("3/h") == (0, [(3, 3600)])
@@ -154,7 +153,7 @@ def at_terminal(cli, answer, *words):
 
 @pytest.mark.parametrize("words", ["queue purge mail", "task cancel-many -q mail --everything", "runs cancel night"])
 def test_destructive_commands_show_the_count_and_ask_at_a_terminal(cli, words):
-    uuids = [submit(cli, "--run", "night") for _ in range(2)]
+    uuids = [task["uuid"] for task in cli.call("SubmitTasks", tasks=[{"queue": "mail", "run": "night"}] * 2)["tasks"]]
     for answer in [b"\n", b"no\n", b"\x04"]:
         code, shown = at_terminal(cli, answer, *words.split())
         assert code == FAILED and re.search(r"Cancel .*2 tasks.*\? \[y/N\] .*nothing was done", shown), shown
@@ -165,11 +164,13 @@ def test_destructive_commands_show_the_count_and_ask_at_a_terminal(cli, words):
 
 
 @pytest.mark.parametrize(("words", "in_script"), [("dead purge --all", ""), ("queue set mail --dead-retention 1s", "--yes")])
-def test_surprising_deletions_ask_at_a_terminal(cli, words, in_script):
+def test_surprising_deletions_ask_at_a_terminal(start, clock, words, in_script):
+    cli = Cli(start(clock=clock).port)
     uuid = submit(cli)
     cli.run("task", "claim", "-q", "mail")
     cli.run("task", "fail", uuid, "--retry-after", "-1")
     # A retention asks only if it deletes something.
+    clock.advance(2)
     until(lambda: cli.json("task", "list", "--status", "dead", "--older-than", "1s").get("tasks"))
     code, shown = at_terminal(cli, b"n\n", *words.split())
     assert code == FAILED and "nothing was done" in shown, shown
@@ -178,19 +179,16 @@ def test_surprising_deletions_ask_at_a_terminal(cli, words, in_script):
     until(lambda: not cli.json("overview")["dead"])
 
 
-@pytest.mark.parametrize(
-    ("words", "hint"),
-    [
+def test_misspelled_name_gets_a_hint(cli):
+    submit(cli, "--function", "shop.tasks.send_mail")
+    for words, hint in [
         ("queue pause mail --function send_mail", "shop.tasks.send_mail"),
         ("task list --function shop.tasks.send_mial", "shop.tasks.send_mail"),
         ("task cancel --all -q mail --function send_mail", "shop.tasks.send_mail"),
         ("task update --all -q mail --move-to mial", "mail"),
-    ],
-)
-def test_misspelled_name_gets_a_hint(cli, words, hint):
-    submit(cli, "--function", "shop.tasks.send_mail")
-    ran = subprocess.run([BINARY, *words.split(), *cli.address], capture_output=True, text=True, env=environment(), check=True)
-    assert re.search(f"did you mean .?{hint}", ran.stderr), ran
+    ]:
+        ran = subprocess.run([BINARY, *words.split(), *cli.address], capture_output=True, text=True, env=environment(), check=True)
+        assert re.search(f"did you mean .?{hint}", ran.stderr), ran
 
 
 def run_json(cli, *words):
@@ -199,11 +197,12 @@ def run_json(cli, *words):
     return json.loads(subprocess.run(command, capture_output=True, env=environment(), check=False).stdout)
 
 
-@pytest.mark.parametrize("words", ["task cancel-many -q mail --everything --yes", "runs cancel night --yes", "dead purge -q mail"])
-def test_confirmed_commands_and_the_purge_of_one_queues_dead_tasks_do_not_ask(cli, words):
-    submit(cli, "--run", "night")
-    code, shown = at_terminal(cli, b"n\n", *words.split())
-    assert code == 0 and "[y/N]" not in shown, shown
+def test_confirmed_commands_and_the_purge_of_one_queues_dead_tasks_do_not_ask(cli):
+    # A run is canceled in the background, so that comes last.
+    for words in ["task cancel-many -q mail --everything --yes", "dead purge -q mail", "runs cancel night --yes"]:
+        cli.call("SubmitTask", queue="mail", run="night")
+        code, shown = at_terminal(cli, b"n\n", *words.split())
+        assert code == 0 and "[y/N]" not in shown, (words, shown)
 
 
 def test_queue_purge_needs_yes_without_a_terminal_and_spares_other_tasks(cli):

@@ -17,8 +17,8 @@ def sh(server):
 
 def completed(sh, options):
     uuid = sh.submit(f"--priority 9 {options}")
-    sh("task claim -q mail")
-    sh(f"task complete {uuid}")
+    sh.call("GetNextTask", queue="mail")
+    sh.call("CompleteTask", uuid=uuid)
     return uuid
 
 

@@ -176,27 +176,28 @@ def test_new_worker_is_listed_after_the_annotation_that_preceded_it(shop):
     assert [mark["text"] for mark in shop.call("GetHistory")["marks"]] == ["deploy", "new worker w2"]
 
 
-@pytest.mark.parametrize(
-    "command",
-    [
-        "queue set shop --concurrency 3 --acceptable-wait 5m",
-        "queue set shop --rate-limit 10/s",
-        "queue pause shop",
-        "limit set api -q shop --amount 5 --per 1m",
-        "schedule put nightly --cron @daily -q shop",
-    ],
-)
-def test_saving_an_unchanged_setting_adds_no_annotation(shop, command):
-    shop.submit("shop")
-    counts = []
-    for _ in range(2):
+def test_saving_an_unchanged_setting_adds_no_annotation(shop):
+    def annotations():
+        return [mark["text"] for mark in shop.call("GetHistory").get("marks", [])]
+
+    def added_by(command):
+        before = annotations()
         shop.next_minute()
         shop.run(*command.split())
         # The audit log is written in order.
         shop.annotate("next")
-        until(lambda: sum(mark["text"] == "next" for mark in shop.call("GetHistory").get("marks", [])) > len(counts))
-        counts.append(sum(mark["text"] != "next" for mark in shop.call("GetHistory")["marks"]))
-    assert 0 < counts[0] == counts[1]
+        until(lambda: annotations().count("next") > before.count("next"))
+        return len(annotations()) - len(before) - 1
+
+    shop.submit("shop")
+    for command in [
+        "queue set shop --concurrency 3 --acceptable-wait 5h",
+        "queue set shop --rate-limit 10/s",
+        "queue pause shop",
+        "limit set api -q shop --amount 5 --per 1m",
+        "schedule put nightly --cron @yearly -q shop",
+    ]:
+        assert added_by(command) > 0 == added_by(command), command
 
 
 def test_metrics_cover_a_bounded_number_of_established_functions(shop):

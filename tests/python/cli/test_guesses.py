@@ -24,8 +24,8 @@ class Shell(Cli):
         return self(f"task submit -q mail {options}")["task"]["uuid"]
 
     def failed(self, error, retry_after):
-        uuid = self.submit("--priority 9")
-        self("task claim -q mail")
+        uuid = self.call("SubmitTask", queue="mail", priority=9)["task"]["uuid"]
+        self.call("GetNextTask", queue="mail")
         self(f"task fail {uuid} --message {error} --retry-after {retry_after}")
         return uuid
 

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from polling import until
-from servers import BINARY, environment
+from servers import BINARY, environment, free_ports
 from test_cli import FAILED, USAGE, Cli
 
 
@@ -17,13 +17,15 @@ def cli(start, clock):
 
 
 def submit(cli, queue, *more, **metadata):
+    if not more:
+        return cli.call("SubmitTask", queue=queue, metadata=metadata)["task"]["uuid"]
     pairs = [part for pair in metadata.items() for part in ("--metadata", "=".join(pair))]
     return cli.task("task", "submit", "-q", queue, *pairs, *more)["uuid"]
 
 
 def claim(cli, queue):
     """The uuid of the next task; none if there is none."""
-    task = cli.task("task", "claim", "-q", queue, "--worker", "me")
+    task = cli.call("GetNextTask", queue=queue, worker="me").get("task")
     return task and task["uuid"]
 
 
@@ -48,7 +50,7 @@ def work(cli, queue, script, *options):
 
 
 def is_over(cli, task):
-    return cli.json("task", "get", task)["is_archived"]
+    return cli.call("GetTask", uuid=task).get("isArchived")
 
 
 def test_each_customer_has_an_amount_of_its_own(cli):
@@ -163,15 +165,15 @@ def test_a_program_reports_what_it_used(cli):
     assert uses(cli, "answers")[""]["spent"] == 12
 
 
-@pytest.mark.parametrize("report", ["tokens=5", '{"used": {"tokens": -5}}', '{"tokens": 5}'])
-def test_work_counts_whatever_its_report_says(cli, report):
-    task = submit(cli, "odd", "--max-attempts", "1")
-    with work(cli, "odd", f"echo '{report}' > \"$CORNDOGS_TASK_REPORT\"") as worker:
-        until(lambda: is_over(cli, task))
+def test_work_counts_whatever_its_report_says(cli):
+    reports = ["tokens=5", '{"used": {"tokens": -5}}', '{"tokens": 5}']
+    tasks = [submit(cli, "odd", "--max-attempts", "1", "--payload", report) for report in reports]
+    with work(cli, "odd", 'cat > "$CORNDOGS_TASK_REPORT"') as worker:
+        until(lambda: all(is_over(cli, task) for task in tasks))
         worker.send_signal(signal.SIGTERM)
         told = worker.stderr.read().decode()
-    assert f"{task}: ignoring the program's report" in told
-    assert "1 completed, 0 failed" in told
+    assert all(f"{task}: ignoring the program's report" in told for task in tasks), told
+    assert "3 completed, 0 failed" in told
 
 
 def test_a_program_pauses_a_limit(cli):
@@ -237,32 +239,33 @@ def test_a_queue_is_paused_for_a_time(cli, clock):
     assert cli.task("task", "claim", "-q", "otp", "--wait-ms", "30s")["uuid"] == task
 
 
-@pytest.mark.parametrize(
-    ("command", "code", "words"),
-    [
-        ("limit set l --amount 100/m", USAGE, "--amount 100 --per 1m"),
-        ("limit set l --amount 100k", USAGE, "write 100000"),
-        ("limit set l --amount 5 --per minute", USAGE, "write 1m"),
-        ("limit set l --amout 5", USAGE, "--amount"),
-        ("limt", USAGE, "limit"),
-        ("limit set user -q crossed --by user --amount 5", FAILED, "--by"),
-        ("limit set nested -q crossed --by org --by user --amount 5 --for acme=9", FAILED, "org/user"),
-        ("limit set org --per 1h", FAILED, "a different name"),
-        ("limit pause org --key acme/ann --for 5s", FAILED, "org"),
-        ("limit set whole -q whole --amount 5 --for acme=9", FAILED, "without --by"),
-        ("limit pause nobody --for 5s", FAILED, "limit not found"),
-        ("limit remove nobody", FAILED, "limit not found"),
-        ("queue set turns --fair", FAILED, "group_by"),
-        ("task fail u --pause-limit org", USAGE, "--retry-after"),
-        ("task submit --cost 5000", USAGE, "tokens=5000"),
-    ],
-)
-def test_a_mistake_is_named_with_the_way_out(cli, command, code, words):
+MISTAKES = [
+    ("limit set l --amount 100/m", USAGE, "--amount 100 --per 1m"),
+    ("limit set l --amount 100k", USAGE, "write 100000"),
+    ("limit set l --amount 5 --per minute", USAGE, "write 1m"),
+    ("limit set l --amout 5", USAGE, "--amount"),
+    ("limt", USAGE, "limit"),
+    ("limit set user -q crossed --by user --amount 5", FAILED, "--by"),
+    ("limit set nested -q crossed --by org --by user --amount 5 --for acme=9", FAILED, "org/user"),
+    ("limit set org --per 1h", FAILED, "a different name"),
+    ("limit pause org --key acme/ann --for 5s", FAILED, "org"),
+    ("limit set whole -q whole --amount 5 --for acme=9", FAILED, "without --by"),
+    ("limit pause nobody --for 5s", FAILED, "limit not found"),
+    ("limit remove nobody", FAILED, "limit not found"),
+    ("queue set turns --fair", FAILED, "group_by"),
+    ("task fail u --pause-limit org", USAGE, "--retry-after"),
+    ("task submit --cost 5000", USAGE, "tokens=5000"),
+]
+
+
+def test_a_mistake_is_named_with_the_way_out(cli):
     cli.run("limit", "set", "org", "-q", "crossed", "--by", "org", "--amount", "5")
-    assert words in cli.run(*command.split(), code=code).stderr.decode()
+    for command, code, words in MISTAKES:
+        assert words in cli.run(*command.split(), code=code).stderr.decode(), command
 
 
-def test_shells_and_manuals_know_the_commands(cli, tmp_path):
+def test_shells_and_manuals_know_the_commands(tmp_path):
+    cli = Cli(free_ports(1)[0])
     assert "limit" in said(cli, "completions", "bash", address=[])
     cli.run("man", "--out", str(tmp_path), address=[])
     assert {path.name for path in tmp_path.glob("corndogs-limit-*")} >= {

@@ -6,26 +6,15 @@ import json
 import re
 import subprocess
 import urllib.error
-import urllib.request
 
 import pytest
-from servers import BINARY, PATIENCE, environment
+from servers import BINARY, environment
 from test_cli import FAILED, USAGE, Cli
 from test_cli_incidents import until
 
 
 class Node(Cli):
     """Stages situations over HTTP, and inspects them with the command line."""
-
-    def call(self, method, headers=None, **body):
-        url = f"http://{self.address[1]}/corndogs.v1alpha1.CorndogsService/{method}"
-        request = urllib.request.Request(
-            url,
-            json.dumps(body).encode(),
-            {"content-type": "application/json", **(headers or {})},
-        )
-        with urllib.request.urlopen(request, timeout=PATIENCE) as response:
-            return json.load(response)
 
     def text(self, *command):
         return self.run(*command).stdout.decode()

@@ -85,7 +85,7 @@ class Push:
         return self.received.get(timeout=PATIENCE)
 
     def wait_for(self, uuid: str, state: str) -> dict[str, Any]:
-        until(lambda: self.cli.task("task", "get", uuid)["current_state"] == state)
+        until(lambda: self.cli.call("GetTask", uuid=uuid)["task"]["currentState"] == state)
         return self.cli.json("task", "get", uuid)
 
     def wait_for_log(self, text: str) -> None:
@@ -256,7 +256,7 @@ def test_slow_request_keeps_its_lease_and_its_slot_until_it_is_canceled(push: Pu
     push.work("--lease", "5s")
     request = push.next()
     expires_at = push.cli.task("task", "get", slow)["expires_at"]
-    until(lambda: push.cli.task("task", "get", slow)["expires_at"] > expires_at)
+    until(lambda: int(push.cli.call("GetTask", uuid=slow)["task"]["expiresAt"]) > expires_at)
     assert push.received.empty()
     push.cli.run("task", "cancel", slow)
     request.expect_abort()
@@ -273,7 +273,6 @@ def test_timeout_aborts_the_request(push: Push) -> None:
 
 def test_queues_time_limit_aborts_the_request_and_is_named(push: Push) -> None:
     push.listen()
-    until(lambda: push.cli.json("cluster", "status")["cluster_version"] >= 10)
     push.cli.run("queue", "set", "q", "--time-limit", "1s")
     push.work()
     push.submit()
