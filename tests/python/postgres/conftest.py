@@ -1,18 +1,27 @@
 """Fixtures for a real PostgreSQL, and for the relays and importers that use it."""
 
+import subprocess
+
 import pytest
-from databases import database, postgres
-from relays import create_table, launch, queue, shared
+from databases import database, postgres, sql
+from relays import launch, queue, shared
+from servers import BINARY, environment
 
 pytest.register_assert_rewrite("relay_support")
 
 __all__ = ["database", "launch", "postgres", "queue", "shared"]
 
 
+@pytest.fixture(scope="session")
+def migration():
+    return subprocess.check_output([BINARY, "relay", "--create-table"], text=True, env=environment())
+
+
 @pytest.fixture
-def outbox(database):
+def outbox(database, migration):
     """The URL of a database with the table."""
-    return create_table(database)
+    sql(database, migration)
+    return database
 
 
 @pytest.fixture

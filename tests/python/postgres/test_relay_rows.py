@@ -4,7 +4,7 @@ import json
 
 import psycopg
 from databases import sql, value
-from relay_support import BATCH, assert_relays, corndogs, insert_in_order, new_uuid
+from relay_support import BATCH, assert_relays, insert_in_order, new_uuid
 from relays import INSERT, claim_all, create_table, insert, payload, task_of, uuids, waiting_rows
 
 PLAIN_TABLE = """CREATE TABLE corndogs_outbox
@@ -21,10 +21,8 @@ def layout(url):
 
 
 def test_the_table_that_is_printed_is_the_one_that_is_made(postgres, outbox):
-    migrated = postgres.new_database()
-    sql(migrated, corndogs("relay", "--create-table"))
-    columns, indexes = layout(migrated)
-    assert (columns, indexes) == layout(outbox)
+    columns, indexes = layout(outbox)
+    assert (columns, indexes) == layout(create_table(postgres.new_database()))
     assert [column[0] for column in columns] == ["uuid", "task", "at", "refused"]
     assert len([index for (index,) in indexes if "pkey" not in index]) == 2
 

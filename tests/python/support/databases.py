@@ -1,6 +1,8 @@
 """A real PostgreSQL for tests, on loopback, with its data in a directory of its own."""
 
+import atexit
 import contextlib
+import functools
 import os
 import shutil
 import signal
@@ -21,6 +23,18 @@ PROGRAMS = next((place for place in PLACES if (place / "initdb").exists()), None
 USER = "postgres" if os.getuid() == 0 else None
 
 
+@functools.cache
+def initialized():
+    """A temporary directory with a new data directory, which is copied because initdb takes a second of CPU time."""
+    home = tempfile.TemporaryDirectory(prefix="corndogs-initdb-")
+    if USER:
+        shutil.chown(home.name, USER)
+    command = [PROGRAMS / "initdb", "-D", "data", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"]
+    subprocess.run(command, user=USER, cwd=home.name, check=True, stdout=subprocess.DEVNULL)
+    atexit.register(home.cleanup)
+    return Path(home.name)
+
+
 class Postgres:
     """A server that trusts whoever comes from this machine. Settings are written as `fsync=off`.
 
@@ -34,8 +48,7 @@ class Postgres:
         if USER:
             shutil.chown(self.home, USER)
         (self.port,) = free_ports(1)
-        command = [PROGRAMS / "initdb", "-D", self.data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"]
-        subprocess.run(command, user=USER, cwd=self.home, check=True, stdout=subprocess.DEVNULL)
+        subprocess.run(["cp", "-Rp", initialized() / "data", self.data], check=True)
         trust = (self.data / "pg_hba.conf").read_text(encoding="utf-8")
         for name, content in {**(files or {}), "pg_hba.conf": "\n".join([*rules, trust]).encode()}.items():
             self.write_file(name, content)
