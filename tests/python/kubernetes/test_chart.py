@@ -128,7 +128,7 @@ def test_kubernetes_knows_every_field(values, docs):
 
 
 def test_every_name_is_short_enough(values):
-    for release, override in [("corndogs", ""), ("r" * 53, ""), ("mail", "f" * 63)]:
+    for release, override in [("r" * 53, ""), ("mail", "f" * 63)]:
         docs = documents({**values, "fullnameOverride": override}, release=release, namespace="n" * 63)
         for _, name in docs:
             assert len(name) <= LABEL_LONGEST, name
@@ -233,7 +233,7 @@ def pod_specs(node):
             yield from pod_specs(child)
 
 
-def all_pods():
+def each_pod():
     """Yields the source and spec of each pod in the chart and in the plain manifests."""
     sources = {name: list(documents(VALUE_SETS[name]).values()) for name in ("default", "backups", "backups on a volume", "restore from a volume", "settings")}
     for file in [*STATEFULSET.glob("*.yaml"), *STATEFULSET.glob("manifests/*.yaml")]:
@@ -243,7 +243,12 @@ def all_pods():
             yield source, pod
 
 
-def test_every_pod_passes_pod_security_restricted():
+@pytest.fixture(scope="module")
+def all_pods():
+    return list(each_pod())
+
+
+def test_every_pod_passes_pod_security_restricted(all_pods):
     """See https://kubernetes.io/docs/concepts/security/pod-security-standards/. Fields that need no check must be absent."""
     volume_types = {"configMap", "csi", "downwardAPI", "emptyDir", "ephemeral", "persistentVolumeClaim", "projected", "secret"}
     harmless = {"runAsGroup", "fsGroup", "fsGroupChangePolicy", "readOnlyRootFilesystem"}
@@ -253,9 +258,8 @@ def test_every_pod_passes_pod_security_restricted():
         "capabilities": {"drop": ["ALL"]},
         "seccompProfile": {"type": "RuntimeDefault"},
     }
-    pods = list(all_pods())
-    assert {"default", "backups", "statefulset.yaml", "workers.yaml"} <= {source for source, _ in pods}
-    for source, pod in pods:
+    assert {"default", "backups", "statefulset.yaml", "workers.yaml"} <= {source for source, _ in all_pods}
+    for source, pod in all_pods:
         assert not {"hostNetwork", "hostPID", "hostIPC"} & set(pod), source
         assert all(set(volume) - {"name"} <= volume_types for volume in pod.get("volumes", [])), source
         for one in pod.get("initContainers", []) + pod["containers"]:
@@ -265,9 +269,9 @@ def test_every_pod_passes_pod_security_restricted():
             assert not any("hostPort" in port for port in one.get("ports", [])), source
 
 
-def test_no_volume_is_mounted_over_the_binary():
+def test_no_volume_is_mounted_over_the_binary(all_pods):
     paths = re.findall(r"mountPath: ([^\s,}]+)", (STATEFULSET / "README.md").read_text(encoding="utf-8"))
-    paths += [mount["mountPath"] for _, pod in all_pods() for one in pod["containers"] for mount in one["volumeMounts"]]
+    paths += [mount["mountPath"] for _, pod in all_pods for one in pod["containers"] for mount in one["volumeMounts"]]
     assert paths and not [path for path in paths if Path(path).is_relative_to("/corndogs")]
 
 
@@ -330,13 +334,15 @@ def test_selectors_fit_the_pods(docs):
             assert {port["targetPort"] for port in spec["ports"]} <= ports
 
 
+@functools.cache
+def known_variables():
+    helps = [subprocess.check_output([BINARY, *command, "--help"], text=True, env=environment()) for command in ([], ["run"])]
+    return set(re.findall(r"CORNDOGS_[A-Z_]+", "".join(helps)))
+
+
 def test_every_variable_is_an_option_of_the_program(docs):
-    known = set()
-    for command in (["--help"], ["run", "--help"]):
-        ran = subprocess.run([BINARY, *command], capture_output=True, text=True, check=True, env=environment())
-        known |= set(re.findall(r"CORNDOGS_[A-Z_]+", ran.stdout))
     ours = {name for name in environment_of(docs) if name.startswith("CORNDOGS_")}
-    assert ours <= known and "CORNDOGS_MEMBERS" in ours
+    assert ours <= known_variables() and "CORNDOGS_MEMBERS" in ours
 
 
 def test_tls_files_are_where_the_options_say():

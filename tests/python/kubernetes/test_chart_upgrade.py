@@ -118,9 +118,8 @@ def named(docs, kind, name="corndogs"):
     return found
 
 
-def install_with_claim(upgrade, size="10Gi", annotations=None, **spec):
+def install_with_claim(installed, size="10Gi", annotations=None, **spec):
     """Installs a StatefulSet with a claim template as the API server stores it."""
-    installed = named(upgrade(), "StatefulSet")
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}, "volumeMode": "Filesystem", **spec}
     metadata = {"name": "data", **({"annotations": annotations} if annotations else {})}
     claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec, "status": {"phase": "Pending"}}
@@ -128,9 +127,9 @@ def install_with_claim(upgrade, size="10Gi", annotations=None, **spec):
     Kubernetes.stateful_set = installed
 
 
-@pytest.mark.parametrize(
-    ("installed", "wanted", "change"),
-    [
+def test_changed_volume_settings_fail_and_name_the_procedure(upgrade):
+    installed = named(upgrade(), "StatefulSet")
+    for stored, wanted, change in [
         ({}, {"size": "50Gi"}, 'persistence.size from "10Gi" to "50Gi"'),
         ({}, {"size": "10G"}, 'persistence.size from "10Gi" to "10G"'),
         ({"size": "1Ti"}, {"size": "1099511627777"}, 'persistence.size from "1Ti" to "1099511627777"'),
@@ -139,19 +138,17 @@ def install_with_claim(upgrade, size="10Gi", annotations=None, **spec):
         ({}, {"annotations": {"a": "b"}}, 'persistence.annotations from {} to {"a":"b"}'),
         ({"annotations": {"a": "b"}}, {}, 'persistence.annotations from {"a":"b"} to {}'),
         ({}, {"accessModes": ["ReadWriteOncePod"]}, 'persistence.accessModes from ["ReadWriteOnce"] to ["ReadWriteOncePod"]'),
-    ],
-)
-def test_changed_volume_settings_fail_and_name_the_procedure(upgrade, installed, wanted, change):
-    install_with_claim(upgrade, **installed)
-    error = upgrade({"persistence": wanted}, fails=True)
-    assert change in error and "kubectl -n corndogs delete statefulset corndogs --cascade=orphan" in error
-    heading = re.search(r'"([^"]+)" in statefulset/README.md', error)[1]
-    assert f"\n## {heading}\n" in (STATEFULSET / "README.md").read_text(encoding="utf-8")
+    ]:
+        install_with_claim(installed, **stored)
+        error = upgrade({"persistence": wanted}, fails=True)
+        assert change in error and "kubectl -n corndogs delete statefulset corndogs --cascade=orphan" in error
+        heading = re.search(r'"([^"]+)" in statefulset/README.md', error)[1]
+        assert f"\n## {heading}\n" in (STATEFULSET / "README.md").read_text(encoding="utf-8")
 
 
-@pytest.mark.parametrize(
-    ("stored", "wanted"),
-    [
+def test_equal_volume_sizes_upgrade_in_any_spelling(upgrade):
+    installed = named(upgrade(), "StatefulSet")
+    for stored, wanted in [
         ("10Gi", "10Gi"),
         ("1Gi", "1024Mi"),
         ("1536Mi", "1.5Gi"),
@@ -161,15 +158,13 @@ def test_changed_volume_settings_fail_and_name_the_procedure(upgrade, installed,
         ("10e9", "10G"),
         ("1181116006400m", "1.1Gi"),
         ("1073849198183m", "1.0001Gi"),
-    ],
-)
-def test_equal_volume_sizes_upgrade_in_any_spelling(upgrade, stored, wanted):
-    install_with_claim(upgrade, stored)
-    upgrade({"persistence": {"size": wanted}})
+    ]:
+        install_with_claim(installed, stored)
+        upgrade({"persistence": {"size": wanted}})
 
 
 def test_unchanged_volume_settings_upgrade(upgrade):
-    install_with_claim(upgrade, annotations={"a": "b", "copies": "2"}, storageClassName="fast")
+    install_with_claim(named(upgrade(), "StatefulSet"), annotations={"a": "b", "copies": "2"}, storageClassName="fast")
     wanted = {"annotations": {"a": "b", "copies": 2}, "storageClassName": "fast", "whenScaled": "Delete"}
     [claim] = named(upgrade({"persistence": wanted}), "StatefulSet")["spec"]["volumeClaimTemplates"]
     assert claim["metadata"]["annotations"] == {"a": "b", "copies": "2"}
@@ -331,21 +326,18 @@ def test_unsafe_restore_is_rejected(upgrade, installed, wanted, reason):
     assert reason in upgrade(wanted, fails=True)
 
 
-@pytest.mark.parametrize(
-    ("mode", "values", "fails"),
-    [
+def test_restore_needs_a_claim_that_all_nodes_can_mount(upgrade):
+    install(upgrade)
+    for mode, values, fails in [
         ("ReadWriteOnce", {}, True),
         ("ReadWriteOnce", {"replicas": 1}, False),
         ("ReadWriteOnce", {"topologySpread": {"hostname": "ScheduleAnyway"}}, False),
         ("ReadOnlyMany", {}, False),
-    ],
-)
-def test_restore_needs_a_claim_that_all_nodes_can_mount(upgrade, mode, values, fails):
-    install(upgrade)
-    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": {"accessModes": [mode]}}
-    Kubernetes.others[f"/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims/backups"] = claim
-    rendered = upgrade({**values, "restore": {"from": "one", "volumeClaim": "backups"}}, fails=fails)
-    assert not fails or "all nodes must mount" in rendered
+    ]:
+        claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": {"accessModes": [mode]}}
+        Kubernetes.others[f"/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims/backups"] = claim
+        rendered = upgrade({**values, "restore": {"from": "one", "volumeClaim": "backups"}}, fails=fails)
+        assert not fails or "all nodes must mount" in rendered
 
 
 @pytest.mark.parametrize("is_installed", [True, False])

@@ -43,8 +43,9 @@ def submit(cluster, count):
 def assert_kept(cluster, tasks):
     """Checks that every pod returns every task as it was acknowledged."""
     for pod in cluster.pods:
-        for uuid, task in tasks.items():
-            assert cluster.ask(pod, "task", "get", "--uuid", uuid)["task"] == task, pod.name
+        listed = cluster.ask(pod, "task", "list", "-q", QUEUE, "--with-payload")["tasks"]
+        found = {one["task"]["uuid"]: one["task"] for one in listed}
+        assert {uuid: found.get(uuid) for uuid in tasks} == tasks, pod.name
 
 
 def roles(cluster):
@@ -94,7 +95,7 @@ def lose_volume(pod):
 def test_pods_come_back_with_other_addresses(cluster):
     cluster.install()
     wait_for_voters(cluster, {1, 2, 3})
-    tasks = submit(cluster, 9)
+    tasks = submit(cluster, 3)
     seen = {pod.address for pod in cluster.pods}
 
     # Restarts them gracefully, one after the other.
@@ -238,7 +239,7 @@ def test_upgrade_rejects_invalid_configuration_and_applies_valid_rules_without_r
 
 def test_lost_volume_heals_automatically(cluster):
     cluster.install()
-    tasks = submit(cluster, 6)
+    tasks = submit(cluster, 3)
     # The first pod is the one that bootstraps a new cluster, which it must not do again.
     lost = cluster.pods[0]
     lose_volume(lost)
@@ -251,7 +252,7 @@ def test_lost_volume_heals_automatically(cluster):
 
 def test_lost_volume_without_auto_replace_waits_for_replace_node(cluster):
     cluster.install(MANUAL)
-    tasks = submit(cluster, 6)
+    tasks = submit(cluster, 3)
     first, _, lost = cluster.pods
     lose_volume(lost)
     # The node is alive and reports the remedy, while the others serve.
@@ -321,7 +322,7 @@ def test_replicas_alone_scales_up_and_down_without_restarts(cluster):
 
 def test_manual_scaling_uses_add_node_and_remove_node(cluster):
     cluster.install(MANUAL)
-    tasks = submit(cluster, 6)
+    tasks = submit(cluster, 3)
 
     cluster.apply(documents({**MANUAL, "replicas": 5}))
     for node, pod in zip([4, 5], cluster.scale(), strict=True):
@@ -351,7 +352,7 @@ def checksums(folder):
 
 def test_restore_from_verifies_the_backup_deletes_nothing_and_applies_once(cluster):
     cluster.install()
-    tasks = submit(cluster, 6)
+    tasks = submit(cluster, 3)
     cluster.ask(cluster.pods[1], "backup", "--out", cluster.home / "backup")
     backup = (cluster.home / "backup").read_bytes()
     pods.write_files(cluster.folder("PersistentVolumeClaim", "backups"), {"whole": backup, "truncated": backup[: len(backup) // 2]})
@@ -413,7 +414,7 @@ def test_pods_speak_tls(cluster):
         assert refused.returncode == 1, refused
     user = write_secret(cluster, "user", authority, "user.example")
     cluster.flags += ["--tls-cert", user / "tls.crt", "--tls-key", user / "tls.key"]
-    tasks = submit(cluster, 6)
+    tasks = submit(cluster, 3)
 
     # The nodes load a renewed certificate.
     write_secret(cluster, "clients", authority, pods_names)

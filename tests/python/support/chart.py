@@ -26,8 +26,10 @@ def helm(*arguments, values=None, check=True):
     command = [helm_program(), *map(str, arguments)]
     if values is not None:
         command += ["--values", "-"]
+    # Garbage collection takes a quarter of a rendering's CPU time.
+    variables = {**os.environ, "GOGC": "off"}
     ran = subprocess.run(
-        command, input=yaml.safe_dump(values or {}), capture_output=True, text=True, check=False, timeout=120
+        command, input=yaml.safe_dump(values or {}), env=variables, capture_output=True, text=True, check=False, timeout=120
     )
     if check:
         assert ran.returncode == 0, ran
