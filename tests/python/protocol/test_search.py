@@ -75,7 +75,7 @@ def test_phrases_and_pasted_errors_find_only_their_task(shop):
         find(shop, " ")
 
 
-def test_long_search_reports_its_progress(shop):
+def test_long_search_reports_its_progress_and_reads_payloads_only_if_needed(shop):
     oldest = shop.finish('{"order": 4711}')
     shop.add_fillers()
     first, second, last = pages(shop, query="4711")
@@ -85,10 +85,7 @@ def test_long_search_reports_its_progress(shop):
     assert last.progress.reached_time == 0
     assert sum(page.progress.searched_tasks for page in (first, second, last)) == FILLERS + 1
 
-
-def test_payloads_are_not_read_if_the_terms_match_without_them(shop):
-    shop.add_fillers()
-    # Reading them would end the page early.
+    # These terms match without the payloads. Reading those would end the page early.
     assert len(shop.call("ListTasks", search=["filler"], status="all").tasks) == FILLERS
     page = shop.call("ListTasks", query="filler", page_size=1, with_payload=True, max_payload_bytes=3)
     assert page.tasks[0].task.payload == b"xxx"

@@ -1,5 +1,6 @@
 """Runs the commands in a document like a reader who follows it."""
 
+import contextlib
 import os
 import re
 import signal
@@ -239,7 +240,9 @@ class Reader:
             if time.monotonic() > patience:
                 os.killpg(process.pid, signal.SIGKILL)
                 raise AssertionError(f"{shown}\ngoes on: has SHOWS what it does then? It said:\n{self._said()}")
-            time.sleep(0.02)
+            # Each check starts processes.
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(0.3)
         is_interrupted = process.poll() is None
         if is_interrupted:
             os.killpg(process.pid, signal.SIGINT)

@@ -33,7 +33,6 @@ def encode(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-@functools.cache
 def spellings(secret: str) -> set[bytes]:
     """A secret as raw bytes, in hexadecimal, and in Base64 at each alignment."""
     raw = secret.encode()
@@ -42,6 +41,16 @@ def spellings(secret: str) -> set[bytes]:
         whole = raw[skipped:][: (len(raw) - skipped) // 3 * 3]
         found |= {base64.b64encode(whole), base64.urlsafe_b64encode(whole)}
     return found
+
+
+@functools.cache
+def spellings_by_prefix(secrets: tuple[str, ...]) -> dict[bytes, list[tuple[bytes, str]]]:
+    """All secrets start alike, so a search for a few prefixes rules out most spellings."""
+    groups: dict[bytes, list[tuple[bytes, str]]] = {}
+    for secret in secrets:
+        for form in spellings(secret):
+            groups.setdefault(form[:4], []).append((form, secret))
+    return groups
 
 
 def post(server: Server, path: str, request: Json | None, token: str) -> tuple[int, bytes]:
@@ -115,7 +124,8 @@ class PlantedServer:
 
     def find(self, response: bytes, request: bytes = b"") -> set[str]:
         """The secrets in a response, except those that it may have copied from the request."""
-        found = (secret for secret in self.secrets if any(form in response for form in spellings(secret)))
+        groups = (group for prefix, group in spellings_by_prefix(tuple(self.secrets)).items() if prefix in response)
+        found = (secret for group in groups for form, secret in group if form in response)
         return {secret for secret in found if secret.encode() not in request}
 
     def _secret(self, what: str) -> str:
