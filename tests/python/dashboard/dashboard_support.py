@@ -19,6 +19,11 @@ def encode(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
+def visit(page, server, path: str = "") -> None:
+    """Goes to a page. If the window already shows the dashboard, its scripts are not loaded again."""
+    page.goto(f"http://127.0.0.1:{server.http_port}/#/{path}")
+
+
 def open_tab(page, tab: str, name: str = "") -> None:
     """Clicks a tab, and then one of its pages."""
     page.get_by_role("navigation", name="Sections").get_by_role("link", name=tab).click()

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from scenario import Scenario
-from servers import PATIENCE, Cluster, ServerClock
+from servers import PATIENCE, Cluster, Server, ServerClock
 
 TICK_S = 0.5
 # Before the outage, and between a deployment and the outage, which have nothing to do with each other.
@@ -66,7 +66,7 @@ class Outage(Scenario):
         self.failed: dict[str, str] = {}
         self.dead: dict[str, str] = {}
 
-    def pass_by(self, cluster: Cluster, home: Path) -> None:
+    def pass_by(self, cluster: Cluster | Server, home: Path) -> None:
         # A short outage must fit into one minute: a few failures in another one would be the new queue's baseline.
         if not self.minutes:
             skip = self.clock.advance if self.clock else time.sleep
@@ -205,7 +205,8 @@ class Outage(Scenario):
         self.sleep(TICK_S)
 
     def pay(self, worker: str) -> None:
-        batch, batch_s = self.pace(100, PAYERS)
+        # While a test advances the clock, paced workers would fall behind with the retries, which would be another incident.
+        batch, batch_s = (100, 0) if self.clock and self.ended else self.pace(100, PAYERS)
         tasks = self.claim(worker, PAYMENTS, batch)
         if not self.is_down:
             self.sleep(batch_s if tasks else 0)

@@ -8,7 +8,7 @@ from urllib.error import HTTPError
 from uuid import uuid4
 
 import pytest
-from dashboard_support import call, encode
+from dashboard_support import call, encode, visit
 from playwright.sync_api import expect
 from servers import BINARY, environment
 from test_dashboard_daily_use import claim, confirm
@@ -186,19 +186,20 @@ def test_task_is_found_by_its_active_job_id(shop):
     assert task["uuid"] in run(shop, "task", "get", job_id)
 
 
-def test_pages_mask_and_edit_arguments(shop, open_page):
+def test_pages_mask_and_edit_arguments(shop, new_page):
     uuid, celery_id = submit(shop, maxAttempts=1)
     call(shop, "FailTask", claim(shop, QUEUE))
     store_result(shop, celery_id, {"token": "s3cr3t"})
     pickled, _ = submit(shop, envelope(**PICKLE))
     schedule = {"name": "yearly", "cron": "0 3 1 6 *", "task": {"queue": QUEUE, "payload": encode(envelope())}}
     call(shop, "PutSchedule", schedule, "ScheduleService")
+    page = new_page()
     for place, text in [
         ("schedules/yearly", "kwargsrepr"),
         (f"task/{pickled}", "not JSON"),
         ("tasks", '{"args": [4711]'),
     ]:
-        page = open_page(shop, place)
+        visit(page, shop, place)
         expect(page.locator("main")).to_contain_text(text)
         assert "s3cr3t" not in page.content()
 

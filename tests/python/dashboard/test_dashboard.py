@@ -1,14 +1,13 @@
 """The dashboard in a real browser: its pages, actions and accessibility."""
 
 import base64
-import hashlib
 import json
 import re
 import subprocess
 import time
 
-from accessibility import violations
-from dashboard_support import PAGES, call, fill, open_settings, open_tab
+from accessibility import violations, violations_in_dark_scheme
+from dashboard_support import PAGES, call, fill, open_settings, open_tab, visit
 from playwright.sync_api import expect
 from servers import BINARY
 
@@ -20,22 +19,20 @@ def test_every_page_is_accessible(start, open_page):
     dead = fill(server)
     call(server, "SubmitTask", {"queue": "mail", "run": "weekly"})
     # test_dashboard_phone.py checks the narrow layout.
-    for scheme in ["light", "dark"]:
-        page = open_page(server, color_scheme=scheme, viewport={"width": 1300, "height": 800})
-        for path in [*PAGES, f"task/{dead}"]:
-            page.goto(f"http://127.0.0.1:{server.http_port}/#/{path}")
-            expect(page.locator("main table tbody tr").first).to_be_visible()
-            assert violations(page) == [], (path, scheme)
+    page = open_page(server, viewport={"width": 1300, "height": 800})
+    for path in [*PAGES, f"task/{dead}"]:
+        visit(page, server, path)
+        expect(page.locator("main table tbody tr").first).to_be_visible()
+        assert violations(page) == [], path
+        assert violations_in_dark_scheme(page) == [], path
 
 
-def test_page_weight_is_within_budget(start, open_page):
+def test_page_weight_is_within_budget(start, new_page):
     server = start()
     responses = []
-    page = open_page(server)
-    url = page.url
-    page.goto("about:blank")
+    page = new_page()
     page.on("response", lambda response: responses.append(response))
-    page.goto(url)
+    visit(page, server)
     expect(page.get_by_text("No queues yet")).to_be_visible()
     # Keyed by request, because the number of polls depends on timing.
     sizes = {(one.url, one.request.post_data): len(one.body()) for one in responses.copy()}
@@ -123,7 +120,9 @@ def test_search_and_pause_refresh(start, open_page):
     expect(page.get_by_role("link", name="mail", exact=True)).to_be_visible()
     celery_id = "5a46e8ac-de40-484f-8dc1-000000000001"
     labeled = call(server, "SubmitTask", {"queue": "mail", "metadata": {"celery_id": celery_id}})["task"]["uuid"]
-    for typed, title in [(dead, dead), (celery_id, labeled), ("mai", "mail")]:
+    order = "abcdef12-0000-4000-8000-000000000000"
+    call(server, "SubmitTask", {"queue": "mail", "uuid": order, "metadata": {"order": "8812 ü"}})
+    for typed, title in [(dead, dead), ("abcdef1", order), (celery_id, labeled), ("8812 ü", order), ("mai", "mail")]:
         page.locator("h1").focus()
         page.keyboard.press("/")
         page.keyboard.type(typed)
@@ -232,22 +231,6 @@ def test_it_shows_where_tasks_went(start, open_page):
     expect(page.locator(".u-legend").first).to_contain_text(re.compile(r"Time\s*\d{4}-\d\d-\d\d"))
 
 
-def test_sign_in_requires_a_valid_token(start, open_page, tmp_path):
-    token = hashlib.sha256(b"a token").hexdigest()
-    may = 'may = [{ roles = ["look"], queues = ["*"] }]'
-    rules = f'[[caller]]\nname = "ann"\ntokens = ["sha256:{token}"]\n{may}\n'
-    file = tmp_path / "access.toml"
-    file.write_text(rules, encoding="utf-8")
-    page = open_page(start("--access", str(file)))
-    page.get_by_label("Token").fill("wrong")
-    page.get_by_role("button", name="Sign in").click()
-    expect(page.get_by_text("unknown token")).to_be_visible()
-    page.get_by_label("Token").fill("a token")
-    page.get_by_role("button", name="Sign in").click()
-    expect(page.get_by_text("signed in as ann")).to_be_visible()
-    expect(page.get_by_text("No queues yet")).to_be_visible()
-
-
 def test_lost_quorum_is_reported(cluster, open_page):
     class Node:
         http_port = cluster.http_ports[0]
@@ -262,34 +245,23 @@ def test_lost_quorum_is_reported(cluster, open_page):
     assert page.get_by_text("Loading…").count() == 0
 
 
-def test_a_task_is_found_by_its_beginning_and_by_its_metadata(start, open_page):
-    server = start()
-    uuid = "abcdef12-0000-4000-8000-000000000000"
-    call(server, "SubmitTask", {"queue": "mail", "uuid": uuid, "metadata": {"order": "8812 ü"}})
-    page = open_page(server)
-    # Keys pressed before the page is interactive are lost.
-    page.locator("header").get_by_text("Updated").wait_for()
-    for text in ["abcdef1", "8812 ü"]:
-        page.goto(f"http://127.0.0.1:{server.http_port}/#/")
-        # The page gets the focus when its title is set.
-        expect(page).to_have_title(re.compile("^Overview · [0-9a-f]+ · Corndogs$"))
-        page.keyboard.press("/")
-        page.keyboard.type(text)
-        page.keyboard.press("Enter")
-        page.wait_for_url(f"**/#/task/{uuid}")
-
-
-def test_a_time_leads_to_its_queues_and_tasks(start, open_page):
+def test_history_shows_the_backlog_and_leads_to_the_tasks_of_a_time(start, open_page):
     server = start()
     fill(server)
     page = open_page(server)
     page.get_by_text("History", exact=True).click()
+    page.get_by_label("Time range").select_option("24 hours, by minute")
     chart = page.get_by_role("slider")
+    expect(chart).to_have_attribute("aria-valuemax", re.compile(r"14\d\d"))
+    page.get_by_label("Time range").select_option("2 days, by hour")
+    expect(chart).to_have_attribute("aria-valuemax", re.compile(r"4\d"))
     chart.focus()
     chart.press("End")
+    # Two tasks are waiting in mail and one in video; the dead task does not count.
+    expect(page.locator(".u-legend").nth(1)).to_contain_text(re.compile(r"Unfinished\s*3"))
     chart.press("Enter")
     page.wait_for_url("**/#/then?*")
-    # The last complete minute may have had no activity.
+    # A new hour, without any activity, may have started by now.
     now = time.time_ns()
     page.goto(f"http://127.0.0.1:{server.http_port}/#/then?since={now - 3600 * 10**9}&until={now}")
     expect(page.locator("tbody tr").first).to_contain_text("mail")
@@ -323,30 +295,3 @@ def test_a_zoom_stays(start, open_page):
     assert left_edge() == zoomed
     # Zooming does not count as a click on a time.
     assert "then" not in page.url
-
-
-def test_the_chart_shows_the_backlog_of_a_day(start, open_page):
-    server = start()
-    fill(server)
-    page = open_page(server)
-    page.get_by_text("History", exact=True).click()
-    page.get_by_label("Time range").select_option("24 hours, by minute")
-    chart = page.get_by_role("slider")
-    expect(chart).to_have_attribute("aria-valuemax", re.compile(r"14\d\d"))
-    page.get_by_label("Time range").select_option("2 days, by hour")
-    expect(chart).to_have_attribute("aria-valuemax", re.compile(r"4\d"))
-    chart.focus()
-    chart.press("End")
-    # Two tasks are waiting in mail and one in video; the dead task does not count.
-    expect(page.locator(".u-legend").nth(1)).to_contain_text(re.compile(r"Unfinished\s*3"))
-
-
-def test_dead_tasks_do_not_wait(start, open_page):
-    server = start()
-    for queue, attempts in [("mail", "1"), ("sms", "3")]:
-        call(server, "SubmitTask", {"queue": queue, "maxAttempts": attempts})
-        task = call(server, "GetNextTask", {"queue": queue})["task"]
-        call(server, "FailTask", {"uuid": task["uuid"], "attempt": task["attempt"]})
-    page = open_page(server, "tasks?stands=waiting")
-    expect(page.locator("tbody tr")).to_have_count(1)
-    expect(page.locator("tbody tr")).to_contain_text("sms")

@@ -2,7 +2,7 @@
 
 import re
 
-from dashboard_support import call, encode, fill
+from dashboard_support import call, encode, fill, visit
 from playwright.sync_api import expect
 from test_dashboard_incidents import die
 from test_dashboard_phone import PHONE
@@ -50,12 +50,13 @@ def test_each_count_of_a_cause_lists_only_its_own_tasks(start, open_page):
     server = start()
     die(server, "mail", "no route")
     die(server, "mail", "no route", attempts=5)
+    page = open_page(server, "dead")
     for status in ["Dead", "Retrying"]:
-        page = open_page(server, "dead")
+        visit(page, server, "dead")
         page.locator(f'[data-title="{status}"] a').click()
         expect(page.locator(".badge")).to_have_text([status.lower()])
     # On a cause's own page, its name lists all of them.
-    page = open_page(server, "dead?cause=no+route")
+    visit(page, server, "dead?cause=no+route")
     page.get_by_role("link", name="no route").click()
     expect(page.locator(".badge")).to_have_text(["retrying", "dead"])
 

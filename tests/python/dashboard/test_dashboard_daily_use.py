@@ -5,7 +5,7 @@ import re
 
 import pytest
 from accessibility import violations
-from dashboard_support import call, encode, open_settings, open_tab
+from dashboard_support import call, encode, open_settings, open_tab, visit
 from playwright.sync_api import expect
 from servers import ServerClock
 from test_dashboard_incidents import ago, die
@@ -139,9 +139,10 @@ def test_finished_task_shows_its_values_and_runs_again(shop, clock, open_page):
 
 
 def test_rerun_does_not_alter_an_unedited_payload(shop, open_page):
+    page = open_page(shop)
     for payload in [b"\xff\x00", b'{"password":\r\n"secret"}']:
         encoded = base64.b64encode(payload).decode()
-        page = open_page(shop, f"task/{complete(shop, payload=encoded)}")
+        visit(page, shop, f"task/{complete(shop, payload=encoded)}")
         page.get_by_role("button", name="Rerun").click()
         confirm(page, "Rerun")
         expect(page.locator(".badge")).to_have_text("waiting")

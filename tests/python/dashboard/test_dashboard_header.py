@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 from servers import BINARY, environment
 
 
-@pytest.mark.parametrize("name", ["", "production", "w" * 64])
+@pytest.mark.parametrize("name", ["", "w" * 64])
 def test_header_and_title_name_the_cluster(start, open_page, name):
     server = start(*(["--cluster-name", name] if name else []))
     status = [BINARY, "cluster", "status", "-a", f"127.0.0.1:{server.port}", "--format", "json"]

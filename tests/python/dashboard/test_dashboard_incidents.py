@@ -7,8 +7,8 @@ import time
 from urllib.error import HTTPError
 
 import pytest
-from accessibility import violations
-from dashboard_support import call, encode, open_tab
+from accessibility import violations, violations_in_dark_scheme
+from dashboard_support import call, encode, open_tab, visit
 from playwright.sync_api import expect
 from test_dashboard_phone import DESK, LEAST_TAP, LOW, PHONE, WIDER
 
@@ -67,14 +67,13 @@ def make_up(page, option="withIncidents", **answer):
         route.fulfill(json={**found.json(), **(answer if asked.get(option) else {})})
 
     page.route("**/GetOverview", later)
-    page.reload()
 
 
-@pytest.mark.parametrize("screen", [PHONE, DESK, {**DESK, "color_scheme": "dark"}], ids=["phone", "desk", "dark"])
-def test_each_incident_suggests_an_action(start, open_page, screen):
-    server = start()
-    page = open_page(server, **screen)
+@pytest.mark.parametrize("screen", [PHONE, DESK], ids=["phone", "desk"])
+def test_each_incident_suggests_an_action(server, new_page, screen):
+    page = new_page(**screen)
     make_up(page, incidents=incidents(), countedPercent=43)
+    visit(page, server)
     wrong = page.get_by_role("region", name="Incidents")
     lines = wrong.get_by_role("listitem").filter(has=page.locator("p"))
     expect(lines.first).to_contain_text(
@@ -103,6 +102,8 @@ def test_each_incident_suggests_an_action(start, open_page, screen):
     if screen is PHONE:
         assert page.evaluate(LOW, LEAST_TAP) == []
     assert violations(page) == []
+    if screen is DESK:
+        assert violations_in_dark_scheme(page) == []
 
 
 def test_link_highlights_an_incident_of_an_earlier_day(start, open_page):
@@ -113,6 +114,7 @@ def test_link_highlights_an_incident_of_an_earlier_day(start, open_page):
     expect(linked).to_contain_text("no longer kept")
     stored = [{**old, "id": name, "causes": [{"cause": BAD, "failures": "8"}]} for name in "abc"]
     make_up(page, "withHistory", incidents=stored)
+    page.reload()
     expect(linked).to_contain_text(re.compile(rf"From \d+-\d+-\d+ .*resolved at \d+-\d+-\d+ .*8 failed attempts: {BAD}"))
     expect(linked.locator("a, button")).to_have_text(["celery"])
     others = page.get_by_role("region", name="Incidents")

@@ -1,9 +1,8 @@
 """Limits on the dashboard: their usage, the tasks that they block, and pausing, changing and deleting them."""
 
-import hashlib
 import re
 
-from accessibility import violations
+from accessibility import violations, violations_in_dark_scheme
 from dashboard_support import call, open_settings, open_tab
 from playwright.sync_api import expect
 from test_dashboard_phone import LEAST_TAP, LOW, PHONE, WIDER
@@ -20,8 +19,8 @@ BAD = "<b>bad</b>/%"
 BAD_KEY = "<b>bad<%2Fb>%2F%25"
 
 
-def set_limit(server, token="", **limit):
-    return call(server, "SetLimit", {"limit": limit}, token=token)
+def set_limit(server, **limit):
+    return call(server, "SetLimit", {"limit": limit})
 
 
 def submit(server, queue, org, **task):
@@ -158,24 +157,6 @@ def test_amounts_change_and_a_removal_asks_first(start, open_page):
     dialog.get_by_role("button", name="Delete limit").click()
     expect(page.get_by_text("No limits yet")).to_be_visible()
     assert "limits" not in call(server, "GetLimits")
-
-
-def test_read_only_user_cannot_change_limits(start, open_page, tmp_path):
-    def caller(name, role):
-        token = hashlib.sha256(name.encode()).hexdigest()
-        may = f'may = [{{ roles = ["{role}"], queues = ["*"] }}]'
-        return f'[[caller]]\nname = "{name}"\ntokens = ["sha256:{token}"]\n{may}\n'
-
-    file = tmp_path / "access.toml"
-    file.write_text(caller("ann", "look") + caller("ben", "admin"), encoding="utf-8")
-    server = start("--access", str(file))
-    set_limit(server, token="ben", **TOKENS)
-    page = open_page(server, "limits/tokens")
-    page.get_by_role("textbox", name="Token").fill("ann")
-    page.get_by_role("button", name="Sign in").click()
-    expect(page.get_by_text("1,000 tokens per day for each org")).to_be_visible()
-    for name in ["Pause", "Delete"]:
-        expect(page.get_by_role("button", name=name, exact=True)).to_be_disabled()
 
 
 def test_a_task_says_which_limit_it_waits_for(start, open_page):
@@ -315,7 +296,7 @@ def test_limit_pages_are_accessible(start, open_page):
         "PauseLimit",
         {"name": "tokens", "key": BAD_KEY, "pauseFor": "600", "reason": "unpaid"},
     )
-    for screen in [{"color_scheme": "light"}, {"color_scheme": "dark"}, PHONE]:
+    for screen in [{}, PHONE]:
         page = open_page(server, **screen)
         for path in [
             "limits",
@@ -330,6 +311,8 @@ def test_limit_pages_are_accessible(start, open_page):
             if screen is PHONE:
                 assert page.evaluate(WIDER) == 0, path
                 assert page.evaluate(LOW, LEAST_TAP) == [], path
+            else:
+                assert violations_in_dark_scheme(page) == [], path
 
 
 def test_pause_of_all_keys_is_shown_without_waiting_tasks(start, open_page):

@@ -236,16 +236,23 @@ def test_what_changed_is_in_the_chart(start, open_page):
     expect(page.locator(".tooltip")).to_contain_text("shop <b>2.4.1</b>")
 
 
-def test_read_only_user_cannot_annotate_move_or_pause(guarded, open_page):
+def test_read_only_user_cannot_annotate_move_pause_or_delete(guarded, open_page):
     uuid = call(guarded, "SubmitTask", {"queue": "mail"}, token="ann")["task"]["uuid"]
+    call(guarded, "SetLimit", {"limit": {"name": "calm", "queues": ["sms"], "amount": "5"}}, token="ann")
     page = open_page(guarded, "queue/mail")
     sign_in(page, "ben")
     expect(page.get_by_label("New annotation")).to_be_disabled()
     updates = ["Reschedule", "Move"]
-    for path, buttons in [("tasks", updates), ("functions/send?queue=mail", ["Pause"]), (f"task/{uuid}", updates)]:
+    for path, buttons in [
+        ("tasks", updates),
+        ("functions/send?queue=mail", ["Pause"]),
+        (f"task/{uuid}", updates),
+        ("limits/calm", ["Pause", "Delete"]),
+    ]:
         page.goto(f"http://127.0.0.1:{guarded.http_port}/#/{path}")
         for name in buttons:
             expect(page.get_by_role("button", name=name, exact=True)).to_be_disabled()
+    expect(page.get_by_role("main")).to_contain_text("5 concurrent tasks")
 
 
 def test_unknown_names_say_so(start, open_page):
@@ -276,7 +283,7 @@ def test_unreachable_node_marks_data_as_stale(cluster, open_page):
     expect(page.get_by_text("No queues yet")).to_be_visible()
     old = page.get_by_role("alert").filter(has_text="This node is not responding. The data shown is from")
     expect(old).to_have_count(0)
-    outlook = page.get_by_text("All 3 nodes are reachable")
+    outlook = page.get_by_text("All 3 nodes are reachable; any one may be restarted.")
     expect(outlook).to_be_visible()
     cluster.kill(0)
     expect(old).to_be_visible()

@@ -4,7 +4,7 @@ import json
 
 import pytest
 from accessibility import violations
-from dashboard_support import call, open_tab
+from dashboard_support import call, open_tab, visit
 from issuers import Key
 from playwright.sync_api import expect
 from sign_in_proxy import AUDIENCE, ISSUER, SignInProxy, jwt
@@ -66,31 +66,23 @@ def sign_in_again(page):
     assert page.url.endswith(f"/#/{PATH}")
 
 
-@pytest.mark.parametrize(
-    "response",
-    [FORBIDDEN, (401, JSON, b"{}"), (302, {"location": "/provider"}, b"")],
-    ids=["sign-in page", "empty JSON", "redirect"],
-)
-def test_ended_session_keeps_the_page_and_sign_in_returns_to_it(proxy, page, response):
-    proxy.response = response
-    expect_lockout(page, "Your session has ended.")
-    assert "/provider" not in proxy.paths
-    sign_in_again(page)
+def test_ended_session_keeps_the_page_and_sign_in_returns_to_it(proxy, page):
+    for response in [FORBIDDEN, (401, JSON, b"{}"), (302, {"location": "/provider"}, b"")]:
+        proxy.response = response
+        expect_lockout(page, "Your session has ended.")
+        assert "/provider" not in proxy.paths
+        sign_in_again(page)
 
 
-@pytest.mark.parametrize(
-    ("token", "text"),
-    [
+def test_rejected_jwt_is_explained_and_replaced(proxy, page):
+    for token, text in [
         (jwt(KEY, exp=1), "Your sign-in has expired."),
         (jwt(Key()), "Your sign-in was rejected. The server reports: invalid JWT: its signature does not match"),
         (jwt(KEY, sub="<i>eve</i>", groups=[]), "matches the JWT claims of <i>eve</i>"),
-    ],
-    ids=["expired", "unknown key", "no caller"],
-)
-def test_rejected_jwt_is_explained_and_replaced(proxy, page, token, text):
-    proxy.is_oauth2_proxy, proxy.jwt = True, token
-    expect_lockout(page, text)
-    sign_in_again(page)
+    ]:
+        proxy.is_oauth2_proxy, proxy.jwt = True, token
+        expect_lockout(page, text)
+        sign_in_again(page)
 
 
 def test_missing_signing_keys_are_retried_without_a_sign_in(proxy, page):
@@ -139,11 +131,11 @@ def test_one_call_that_a_firewall_rejects_does_not_end_the_session(page):
     expect(page.get_by_role("alert")).to_have_count(0)
 
 
-def test_timeout_behind_oauth2_proxy_also_names_the_provider(proxy, open_page):
+def test_timeout_behind_oauth2_proxy_also_names_the_provider(proxy, new_page):
     proxy.is_oauth2_proxy = True
-    page = open_page(proxy, PATH)
+    page = new_page()
     page.clock.install()
-    page.reload()
+    visit(page, proxy, PATH)
     expect(task_row(page)).to_be_visible()
     with page.expect_request("**/ListTasks"):
         page.route("**/corndogs.*/*", lambda _: None)

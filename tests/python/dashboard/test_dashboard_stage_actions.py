@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 import pytest
 from accessibility import violations
-from dashboard_support import call, fill, open_tab
+from dashboard_support import call, fill, open_tab, visit
 from playwright.sync_api import expect
 from polling import until
 from test_dashboard_phone import PHONE, assert_fits_a_phone
@@ -110,9 +110,11 @@ def test_task_page_shows_its_path_and_changes_its_state(shop, clock, open_page):
 
 def test_only_pipelines_show_stages(shop, open_page):
     uuid = fill(shop)
+    page = open_page(shop, "tasks")
     for path, shown in [("tasks", "mail"), ("dead", "no route to host"), (f"task/{uuid}", "two"), ("workers", "mail")]:
-        page = open_page(shop, path)
+        visit(page, shop, path)
         expect(page.locator("tbody").first).to_contain_text(shown)
         assert not re.search("stage|change state", page.locator("main").text_content(), re.IGNORECASE), path
     claim(shop, PAID)
-    expect(open_page(shop, "workers").get_by_role("region", name="Worker processes")).to_contain_text(f"stage {PAID}")
+    page.reload()
+    expect(page.get_by_role("region", name="Worker processes")).to_contain_text(f"stage {PAID}")

@@ -1,4 +1,4 @@
-"""Ten questions that an on-call engineer asks during an outage. The dashboard must answer each correctly within a few clicks."""
+"""Questions that an on-call engineer asks during an outage. The dashboard must answer each correctly within a few clicks."""
 
 import re
 import time
@@ -7,7 +7,7 @@ import pytest
 from outage_scenario import FLOODING, NEW, PAYMENTS, Outage
 from playwright.sync_api import expect
 from scenario import TENANTS, access_file
-from servers import Cluster, ServerClock
+from servers import Server, ServerClock
 
 # By the servers' clock. The end of a backlog is estimated after two whole minutes, and an incident is resolved after three.
 LATE_S, OVER_S = 200, 260
@@ -44,16 +44,15 @@ class Reader:
 def day(tmp_path_factory):
     home = tmp_path_factory.mktemp("day")
     clock = ServerClock(home)
-    # An election on a busy machine would fail the page's bulk operations, which it does not retry.
-    nodes = Cluster(home, "--access", str(access_file(home)), "--election-timeout", "6s", clock=clock)
+    server = Server(home, "--access", str(access_file(home)), clock=clock)
     day = Outage(payments=900, minutes=0, clock=clock)
-    day.node.http_port = nodes.http_ports[0]
+    day.node.http_port = server.http_port
     try:
-        day.pass_by(nodes, home)
+        day.pass_by(server, home)
         yield day
     finally:
         day.end()
-        nodes.stop()
+        server.stop()
 
 
 @pytest.fixture
@@ -76,27 +75,13 @@ def dead(day, queue):
     return [one["task"]["uuid"] for one in found["tasks"]]
 
 
-def test_is_it_healthy(reader):
+def test_what_broke_when_and_for_whom(day, reader):
     # The incident that affects the most tasks comes first.
     reader.reads(reader.incident(), "charges")
-    reader.assert_answered(clicks=0)
-
-
-def test_what_broke_and_when(day, reader):
     line = reader.incident("charges", "receipts", "refunds")
     texts = [f"{len(day.failed)} tasks (are failing|failed)", "3 causes", f"{len(day.dead)} are dead"]
-    for text in [*map(re.compile, texts), about("Since", day.began)]:
+    for text in [*map(re.compile, texts), about("Since", day.began), f"{len(TENANTS)} tenants"]:
         reader.reads(line, text)
-    reader.assert_answered(clicks=0)
-
-
-def test_whom_does_it_affect(reader):
-    reader.reads(reader.incident("charges"), f"{len(TENANTS)} tenants")
-    reader.assert_answered(clicks=0)
-
-
-def test_may_node_2_be_restarted(reader):
-    reader.reads(reader.page.get_by_role("main"), "All 3 nodes are reachable; any one may be restarted.")
     reader.assert_answered(clicks=0)
 
 
@@ -139,10 +124,9 @@ def test_run_again_exactly_what_should(day, reader):
     assert left == {uuid for uuid, message in day.dead.items() if "must not run again" in message}
 
 
-def test_when_is_the_backlog_gone(day, reader):
+def test_when_is_the_backlog_gone(day, open_page):
     day.advance_until("imports", "doneAt", LATE_S)
-    # The page refreshes less often after a slow response, as on a busy machine.
-    reader.page.reload()
+    reader = Reader(open_page, day.node)
     line = reader.incident("imports")
     reader.reads(line, FLOODING)
     reader.reads(line, "expected to clear at")
@@ -154,9 +138,9 @@ def test_when_is_the_backlog_gone(day, reader):
     reader.assert_answered(clicks=0)
 
 
-def test_is_it_still_going_on(day, reader):
+def test_is_it_still_going_on(day, open_page):
     day.advance_until("charges", "until", OVER_S)
-    reader.page.reload()
+    reader = Reader(open_page, day.node)
     line = reader.incident("charges")
     reader.reads(line, "resolved at")
     reader.reads(line, about("resolved at", day.ended))

@@ -1,7 +1,7 @@
 """Questions that an on-call engineer asks, and the number of clicks needed to answer each."""
 
 import pytest
-from dashboard_support import call
+from dashboard_support import call, visit
 from playwright.sync_api import expect
 from servers import ServerClock
 
@@ -9,13 +9,13 @@ COUNT = "window.clicks = 0; addEventListener('click', event => { window.clicks +
 
 
 @pytest.fixture
-def ask(open_page):
+def ask(new_page):
     """Opens a page that counts its clicks."""
 
     def opened(server):
-        page = open_page(server)
+        page = new_page()
         page.add_init_script(COUNT)
-        page.reload()
+        visit(page, server)
         # Keys pressed before the page is interactive are lost.
         page.locator("header").get_by_text("Updated").wait_for()
         return page
