@@ -1,5 +1,6 @@
 """Installs each package into an empty environment, as a newcomer does, and does a task with it."""
 
+import gzip
 import json
 import os
 import platform
@@ -15,6 +16,7 @@ import pytest
 from servers import BINARY, PATIENCE, ROOT, environment
 
 BUILD = ROOT / "packaging" / "build.py"
+LAUNCHER = "#include <unistd.h>\nint main(int argc, char **argv) { return execv(BINARY, argv); }\n"
 # Concurrent runs of build.py would install their tools into the same directory.
 pytestmark = pytest.mark.xdist_group("test_packages")
 
@@ -34,9 +36,9 @@ def packages(tmp_path_factory):
         foreign = [f"*{name}*" for other in names if other != platform.machine() for name in (other, *names[other].values())]
         return shutil.copytree(release, into, ignore=shutil.ignore_patterns(*foreign), dirs_exist_ok=True)
     variables = {**os.environ, "DEBFULLNAME": "Test Packager", "DEBEMAIL": "packager@example.com"}
-    # A debug build's symbol table is large, and each package would compress it.
-    binary = tmp_path_factory.mktemp("stripped") / "corndogs"
-    run("strip", "-o", binary, BINARY)
+    # Each package would compress and unpack the 80 MB of a debug build, so they get a small program that executes it.
+    binary = tmp_path_factory.mktemp("launcher") / "corndogs"
+    run("cc", "-x", "c", f"-DBINARY={json.dumps(os.path.abspath(BINARY))}", "-o", binary, "-", input=LAUNCHER)
     run(sys.executable, str(BUILD), "--binary", binary, "--quick", "--into", str(into), env=variables)
     return into
 
@@ -83,13 +85,22 @@ def test_pip(packages, tmp_path):
     assert run(*left, env=variables).strip() == "None"
 
 
-@pytest.mark.skipif(shutil.which("npm") is None, reason="there is no npm here")
-def test_npx(packages, tmp_path):
-    programs = os.path.dirname(shutil.which("npm"))
-    variables = bare(tmp_path, programs, os.path.dirname(shutil.which("node")))
+def bare_with_npm(home):
+    return bare(home, *(os.path.dirname(shutil.which(name)) for name in ("npm", "node")))
+
+
+@pytest.fixture(scope="module")
+def npm_home(packages, tmp_path_factory):
+    if shutil.which("npm") is None:
+        pytest.skip("there is no npm here")
+    home = tmp_path_factory.mktemp("npm")
     archives = sorted(map(str, packages.glob("*.tgz")))
-    run("npm", "install", "--offline", "--no-audit", "--no-fund", *archives, cwd=tmp_path, env=variables)
-    does_a_task(tmp_path, [str(tmp_path / "node_modules" / ".bin" / "corndogs")], variables)
+    run("npm", "install", "--offline", "--no-audit", "--no-fund", *archives, cwd=home, env=bare_with_npm(home))
+    return home
+
+
+def test_npx(npm_home, tmp_path):
+    does_a_task(tmp_path, [str(npm_home / "node_modules" / ".bin" / "corndogs")], bare_with_npm(tmp_path))
 
 
 def starts(command, home, log="log", **options):
@@ -109,15 +120,6 @@ def programs_below(pid):
     children = Path(f"/proc/{pid}/task/{pid}/children").read_text(encoding="utf-8").split()
     found = [pid] if Path(f"/proc/{pid}/exe").resolve().name == "corndogs" else []
     return found + [one for child in children for one in programs_below(int(child))]
-
-
-@pytest.fixture(scope="module")
-def npm_home(packages, tmp_path_factory):
-    if shutil.which("npm") is None:
-        pytest.skip("there is no npm here")
-    home = tmp_path_factory.mktemp("npm")
-    run("npm", "install", "--offline", "--no-audit", "--no-fund", *sorted(map(str, packages.glob("*.tgz"))), cwd=home)
-    return home
 
 
 @pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL])
@@ -226,6 +228,10 @@ def test_lintian_finds_no_error(packages, tmp_path):
     run("dpkg-deb", "--raw-extract", str(package), str(tree))
     # With a small program in its place, it takes seconds and not minutes.
     shutil.copy("/bin/true", tree / "usr" / "bin" / "corndogs")
+    # Lintian would typeset more than 100 manual pages, which all come from one generator.
+    for page in (tree / "usr" / "share" / "man" / "man1").glob("corndogs-*-*"):
+        assert gzip.decompress(page.read_bytes()), page
+        page.unlink()
     run("dpkg-deb", "--root-owner-group", "--build", str(tree), str(tmp_path / package.name))
     run("lintian", "--allow-root", "--fail-on", "error", str(tmp_path / package.name))
 
