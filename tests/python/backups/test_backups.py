@@ -7,6 +7,7 @@ import subprocess
 import threading
 import time
 
+from buckets import Gate
 from chart import documents
 from servers import BINARY, PATIENCE, environment
 
@@ -128,6 +129,22 @@ def test_a_bucket_that_refuses_is_told_and_tried_again(buckets, start, tmp_path)
     process.send_signal(signal.SIGTERM)
     process.wait(PATIENCE)
     assert buckets.unfinished("backups") == [], words()
+
+
+def test_backups_have_checksums(buckets, server, tmp_path):
+    """A bucket with Object Lock rejects uploads without one."""
+
+    class Locked(Gate):
+        def do_PUT(self):
+            if not self.headers.get("x-amz-checksum-sha256"):
+                self.rfile.read(int(self.headers.get("Content-Length", 0)))
+                return self.answer(400, {}, b"<Error><Code>InvalidRequest</Code></Error>")
+            return self.pass_on()
+
+    buckets.gate.RequestHandlerClass = Locked
+    submit(buckets, server, "one")
+    run(buckets, "backup", "--to", PLACE, "-a", f"127.0.0.1:{server.port}")
+    assert run(buckets, "restore", PLACE, "--data-dir", tmp_path / "restored")["live_tasks"] == 1
 
 
 def stop_during(buckets, start, tmp_path, request):

@@ -10,6 +10,7 @@ import threading
 import time
 from pathlib import Path
 
+from buckets import Gate
 from servers import BINARY, PATIENCE, ROOT, Server, environment, free_ports, is_ready
 
 PLACE = "s3://backups/shared"
@@ -230,9 +231,18 @@ def test_a_damaged_backup_is_named_with_the_one_before(buckets, tmp_path):
 
 
 def test_others_keep_many_files_there(buckets, tmp_path):
-    """An S3 server lists at most 1,000 at once."""
+    """An S3 server lists at most 1,000 objects in one response, and this one at most 5."""
+
+    class ShortLists(Gate):
+        def do_GET(self):
+            if "list-type=" in self.path:
+                self.path += "&max-keys=5"
+                lists.append(self.path)
+            self.pass_on()
+
+    lists, buckets.gate.RequestHandlerClass = [], ShortLists
     [server] = found_together(tmp_path, 1)
-    for number in range(1005):
+    for number in range(12):
         # They come first in the list.
         buckets.client.put_object(Bucket="backups", Key=f"shared/a{number}", Body=b"x")
     for deleted in [0, 0, 1]:
@@ -241,6 +251,7 @@ def test_others_keep_many_files_there(buckets, tmp_path):
         assert made["deleted"] == deleted
     assert run(buckets.environment, "restore", PLACE, "--data-dir", tmp_path / "restored")["live_tasks"] == 3
     assert run(buckets.environment, "verify", PLACE)["backup"] == made["file"]
+    assert any("continuation-token=" in path for path in lists), lists
     assert server.stop() == 0
 
 
