@@ -74,8 +74,11 @@ def test_each_alert_has_its_page_in_the_runbook():
 
 @needs_prometheus
 def test_promtool_finds_no_fault():
-    for command in (["check", "rules", RULES], ["test", "rules", Path(__file__).with_name("alerts.test.yaml")]):
-        ran = subprocess.run([PROMTOOL, *command], capture_output=True, text=True, check=False, timeout=5 * PATIENCE)
+    cases = [Path(__file__).with_name(name) for name in ("alerts.test.yaml", "days.test.yaml")]
+    # By default, promtool spends much of its time on garbage collection.
+    variables = environment(GOGC="800")
+    for command in (["check", "rules", RULES], ["test", "rules", *cases]):
+        ran = subprocess.run([PROMTOOL, *command], env=variables, capture_output=True, text=True, check=False, timeout=5 * PATIENCE)
         assert ran.returncode == 0, ran.stdout + ran.stderr
 
 
