@@ -18,7 +18,7 @@ const YEAR_2000_NS: i64 = 946_684_800_000_000_000;
 fuzz_target!(
     /// Lines of requests, values of flags, and tasks to be shown.
     cli_input,
-    50_000,
+    10_000,
     seeds,
     run
 );
@@ -125,7 +125,7 @@ fn seeds() -> Vec<Vec<u8>> {
 fuzz_target!(
     /// The text of a settings file.
     settings_file,
-    2_000,
+    400,
     settings_seeds,
     run_settings
 );

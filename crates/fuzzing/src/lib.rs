@@ -31,7 +31,7 @@ use mutate::Mutator;
 
 /// Sets the random seed to any number, to get different mutations from the default ones.
 const SEED_ENV_VAR: &str = "CORNDOGS_FUZZ_SEED";
-/// A multiplier for the number of mutations in a run.
+/// A multiplier for the number of mutations in a run, and for [`case_count`].
 const TIMES_ENV_VAR: &str = "CORNDOGS_FUZZ_TIMES";
 /// Names a directory to which targets write their known inputs, instead of running.
 const UNPACK_ENV_VAR: &str = "CORNDOGS_FUZZ_UNPACK";
@@ -116,6 +116,13 @@ impl FuzzTarget {
             resume_unwind(panic);
         }
     }
+}
+
+/// The number of cases of an expensive random test: `sample` by default, which `CORNDOGS_FUZZ_TIMES` multiplies up to
+/// `full`.
+pub fn case_count(sample: u32, full: u32) -> u32 {
+    let count = u64::from(sample) * env_number(TIMES_ENV_VAR, 1);
+    u32::try_from(count).map_or(full, |count| count.min(full))
 }
 
 fn env_number(variable: &str, default: u64) -> u64 {

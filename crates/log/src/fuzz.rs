@@ -20,14 +20,14 @@ use crate::{Log, LogOptions};
 fuzz_target!(
     /// A log of several files, some of them corrupt, written by this version or an earlier one.
     log_directory,
-    4000,
+    800,
     seeds,
     run
 );
 fuzz_target!(
     /// A record of the log.
     stored_record,
-    100_000,
+    20_000,
     record_seeds,
     run_record
 );

@@ -17,14 +17,14 @@ use corndogs_fuzzing::{Input, InputBuilder, fuzz_target};
 fuzz_target!(
     /// The payload of an entry, and the log id and membership of a checkpoint.
     log_record,
-    100_000,
+    20_000,
     seeds,
     run
 );
 fuzz_target!(
     /// Commands that a follower forwards: they go into the log without being decoded.
     forwarded_group,
-    100_000,
+    20_000,
     group_seeds,
     group_run
 );

@@ -10,7 +10,7 @@ use super::{DatabaseConfig, connection_string, password_file, service_file};
 fuzz_target!(
     /// Each input is read in all three formats, and used as a password.
     postgres_settings,
-    3_000,
+    600,
     seeds,
     run
 );

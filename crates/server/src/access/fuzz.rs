@@ -14,7 +14,7 @@ use corndogs_fuzzing::fuzz_target;
 fuzz_target!(
     /// The value of the `authorization` metadata, a zero byte, and then the file.
     access_file,
-    20_000,
+    4000,
     seeds,
     run
 );

@@ -10,14 +10,14 @@ use corndogs_fuzzing::{Input, InputBuilder, fuzz_target};
 fuzz_target!(
     /// A TOML file.
     config_file,
-    20_000,
+    4000,
     file_seeds,
     file_run
 );
 fuzz_target!(
     /// Values of all kinds.
     config_value,
-    50_000,
+    10_000,
     value_seeds,
     value_run
 );

@@ -6,7 +6,7 @@ use corndogs_fuzzing::{Input, InputBuilder, fuzz_target};
 fuzz_target!(
     /// An expression, a time zone, and a timestamp.
     calendar,
-    5000,
+    1000,
     seeds,
     run
 );

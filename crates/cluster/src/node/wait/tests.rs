@@ -272,7 +272,7 @@ impl Harness {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1000))]
+    #![proptest_config(ProptestConfig::with_cases(corndogs_fuzzing::case_count(200, 1000)))]
 
     #[test]
     fn whose_turn_it_is_follows_from_how_things_stand(steps in steps()) {

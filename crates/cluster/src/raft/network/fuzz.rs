@@ -25,14 +25,14 @@ use corndogs_fuzzing::{Input, InputBuilder, fuzz_target};
 fuzz_target!(
     /// Peer protocol messages must be rejected, or decoded and re-encoded unchanged.
     peer_message,
-    200_000,
+    40_000,
     seeds,
     run
 );
 fuzz_target!(
     /// The metadata that decides whether a peer may call this node.
     peer_metadata,
-    50_000,
+    10_000,
     metadata_seeds,
     metadata_run
 );

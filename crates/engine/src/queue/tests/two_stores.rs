@@ -72,7 +72,7 @@ impl TwoStores {
         let expected = apply_one(&mut self.memory, self.now, Some(kind.clone()));
         let outcome = apply_one(&mut *self.store().lock(), self.now, Some(kind.clone()));
         assert_eq!(outcome, expected, "{kind:?}");
-        self.assert_same(&format!("{kind:?}"));
+        self.assert_same(format_args!("{kind:?}"));
         outcome.unwrap()
     }
 
@@ -97,10 +97,10 @@ impl TwoStores {
     pub fn pass_time(&mut self) {
         apply_one(&mut self.memory, self.now, None);
         apply_one(&mut *self.store().lock(), self.now, None);
-        self.assert_same("an empty entry");
+        self.assert_same(format_args!("an empty entry"));
     }
 
-    fn assert_same(&self, after: &str) {
+    fn assert_same(&self, after: std::fmt::Arguments<'_>) {
         let hash = |view: &dyn View| view.header().state_hash;
         assert_eq!(hash(&*self.store().lock()), hash(&self.memory), "{after}");
     }

@@ -30,21 +30,21 @@ const SNAPSHOT_HEADER: &[u8] = b"cdogsnap\x01\0\0\0";
 fuzz_target!(
     /// The changes of a checkpoint.
     redo_file,
-    20_000,
+    4000,
     redo_seeds,
     redo_file_run
 );
 fuzz_target!(
     /// A whole state, from disk or from a peer.
     snapshot_file,
-    30_000,
+    6000,
     snapshot_seeds,
     snapshot_file_run
 );
 fuzz_target!(
     /// A segment of payloads.
     segment_file,
-    5_000,
+    1000,
     segment_seeds,
     segment_file_run
 );

@@ -29,14 +29,14 @@ use corndogs_fuzzing::{Input, InputBuilder, fuzz_target};
 fuzz_target!(
     /// A table, a key and a value.
     checkpoint_row,
-    100_000,
+    20_000,
     seeds,
     run
 );
 fuzz_target!(
     /// The documents that are read when a node starts.
     queue_documents,
-    50_000,
+    10_000,
     document_seeds,
     documents_run
 );

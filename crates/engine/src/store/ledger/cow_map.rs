@@ -202,6 +202,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(corndogs_fuzzing::case_count(50, 256)))]
+
         #[test]
         fn it_is_a_map(acts in prop::collection::vec((0..3u8, 0..700u32), 0..3000)) {
             let mut map = CowMap::<u32>::default();

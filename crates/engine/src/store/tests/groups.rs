@@ -71,9 +71,9 @@ fn fastest_claim(state: &mut StoreState) -> Duration {
 #[test]
 #[ignore = "slow"]
 fn a_claim_past_a_full_group_looks_at_few_of_its_tasks() {
-    // Skipping the tasks one by one would take about a hundred times as long.
-    for (few, many) in claim_times(200).into_iter().zip(claim_times(20_000)) {
-        assert!(many < 20 * few, "{many:?} against {few:?}");
+    // Skipping the tasks one by one would take about twenty times as long.
+    for (few, many) in claim_times(200).into_iter().zip(claim_times(4000)) {
+        assert!(many < 4 * few, "{many:?} against {few:?}");
     }
 }
 

@@ -51,7 +51,7 @@ impl Entry {
 }
 
 /// A log, and the state at its end.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Log {
     pub entries: Vec<Entry>,
     pub model: MemoryStore,
@@ -82,6 +82,13 @@ impl Log {
         self.model.end_entry(entry.position.clone()).unwrap();
         self.entries.push(entry.clone());
         entry
+    }
+
+    /// Generates random entries of four changes each.
+    pub fn append_many_random(&mut self, seed: u32, entries: usize) {
+        for numbers in random_numbers(seed, entries * 4).chunks(4) {
+            self.append_random(numbers);
+        }
     }
 
     fn make_up(&mut self, number: u32, now_ns: i64) -> Option<Change> {
@@ -253,9 +260,9 @@ impl Log {
     }
 
     fn some_live(&self, number: u32) -> Option<Arc<Task>> {
-        let tasks: Vec<_> = self.model.live_tasks().collect();
-        let at = number as usize % tasks.len().max(1);
-        tasks.get(at).map(|task| Arc::clone(task))
+        let mut tasks = self.model.live_tasks();
+        let (count, _) = tasks.size_hint();
+        tasks.nth(number as usize % count.max(1)).cloned()
     }
 
     /// The state after an entry.
@@ -330,18 +337,24 @@ impl Log {
 
     /// Applies the log entries that a store lacks.
     pub fn replay(&self, store: &Store) {
+        self.replay_until(store, self.entries.len());
+    }
+
+    /// Applies the log entries that a store lacks, up to and including this index.
+    pub fn replay_until(&self, store: &Store, index: usize) {
         let mut state = store.lock();
         let from = state.header().position.index as usize;
-        for entry in &self.entries[from..] {
+        for entry in &self.entries[from..index] {
             entry.apply(&mut *state);
         }
     }
 
     /// Checks the store at its position, applies the rest of the log, and checks the store again.
     pub fn check(&self, store: &Store) {
-        {
+        let index = store.lock().header().position.index;
+        if index != self.entries.len() as u64 {
             let state = store.lock();
-            self.compare(&*state, &self.model_at(state.header().position.index));
+            self.compare(&*state, &self.model_at(index));
             state.check().unwrap();
         }
         self.replay(store);
@@ -394,8 +407,11 @@ fn compare_scans(found: &impl View, wanted: &impl View) {
         for archived in [false, true] {
             for direction in [Direction::Forward, Direction::Backward] {
                 let all = |view| scanned(view, archived, direction, limit);
-                let what = format!("{limit}, {archived}, {direction:?}");
-                assert_eq!(all(found), all(wanted), "{what}");
+                assert_eq!(
+                    all(found),
+                    all(wanted),
+                    "{limit}, {archived}, {direction:?}"
+                );
             }
         }
     }
@@ -581,6 +597,20 @@ impl Harness {
         };
         harness.reopen();
         harness
+    }
+
+    /// Opens a copy of a closed store, which is much faster than applying its log again.
+    pub fn open_copy(&self) -> Self {
+        assert!(self.store.is_none(), "the store is open");
+        let mut copy = Self {
+            dir: tempfile::tempdir().unwrap(),
+            options: self.options.clone(),
+            log: self.log.clone(),
+            store: None,
+        };
+        copy_dir(&self.path(), &copy.path());
+        copy.reopen();
+        copy
     }
 
     pub fn path(&self) -> PathBuf {

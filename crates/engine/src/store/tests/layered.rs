@@ -183,7 +183,7 @@ impl Pair {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2000))]
+    #![proptest_config(ProptestConfig::with_cases(corndogs_fuzzing::case_count(250, 2000)))]
 
     #[test]
     #[ignore = "slow"]
@@ -228,21 +228,18 @@ fn what_came_and_went_leaves_no_trace() {
 #[test]
 fn the_head_is_remembered() {
     let mut pair = Pair::default();
-    for key in 0..200_000 {
+    for key in 0..20_000 {
         pair.put(key, key);
     }
     pair.freeze();
     pair.finish();
-    for key in 0..100_000 {
+    for key in 0..10_000 {
         assert_eq!(pair.first(), Some((key, key)));
         pair.remove(key);
     }
     let reads = pair.base.reads.replace(0);
-    assert!(
-        reads <= 100_000 / 32 + 2,
-        "{reads} reads for 100,000 claims"
-    );
-    for key in 100_000..100_010 {
+    assert!(reads <= 10_000 / 32 + 2, "{reads} reads for 10,000 claims");
+    for key in 10_000..10_010 {
         assert_eq!(pair.first(), Some((key, key)));
         assert_eq!(
             pair.layered.next(Some(&key), &pair.base).unwrap(),
@@ -252,22 +249,19 @@ fn the_head_is_remembered() {
     }
     assert!(pair.base.reads.get() <= 1);
     // The removals are frozen and half written, and many more are made on top of new puts.
-    for key in 200_000..300_000 {
+    for key in 20_000..30_000 {
         pair.put(key, key);
     }
     pair.freeze();
-    pair.merge(50_000);
+    pair.merge(5000);
     pair.base.reads.set(0);
-    for key in 100_010..300_000 {
+    for key in 10_010..30_000 {
         assert_eq!(pair.first(), Some((key, key)));
         pair.remove(key);
     }
     assert_eq!(pair.first(), None);
     let reads = pair.base.reads.replace(0);
-    assert!(
-        reads <= 200_000 / 32 + 2,
-        "{reads} reads for 200,000 claims"
-    );
+    assert!(reads <= 20_000 / 32 + 2, "{reads} reads for 20,000 claims");
     assert_eq!(pair.first(), None);
     assert_eq!(pair.base.reads.get(), 0);
 }

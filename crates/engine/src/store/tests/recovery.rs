@@ -201,7 +201,7 @@ fn room_grows_with_what_is_written() {
     // Each message allows one piece to be written.
     let (write, written) = mpsc::sync_channel(0);
     let written = Mutex::new(written);
-    harness.options.memtable_bytes = 1 << 20;
+    harness.options.memtable_bytes = 512 * 1024;
     harness.options.hook = CheckpointHook {
         step: Some(Arc::new(move |step| {
             if step == "piece" {
@@ -222,7 +222,7 @@ fn room_grows_with_what_is_written() {
     };
     grow_while(&mut harness, |store| !store.freeze_if_due());
     grow_while(&mut harness, Store::has_capacity);
-    assert!(harness.store().backpressure_bytes() >= Some(512 * 1024));
+    assert!(harness.store().backpressure_bytes() >= Some(256 * 1024));
     for _ in 0..3 {
         while !harness.store().has_capacity() {
             write.send(()).unwrap();

@@ -67,22 +67,24 @@ fn a_sound_store_is_sound_while_it_changes() {
 #[test]
 #[ignore = "slow"]
 fn a_rotten_or_lost_row_is_found() {
+    let mut sound = grown();
+    sound.close();
+    let before = sound.open_copy();
+    let outcome = before.store().scrubber().run().unwrap();
+    assert!(matches!(outcome, ScrubOutcome::Sound { .. }));
     for table in Table::IN_SNAPSHOT {
-        assert_found(table, lose);
+        assert_found(&sound, table, lose);
         // No hash covers the uuids of a bucket.
         if table != Table::Buckets {
-            assert_found(table, rot);
+            assert_found(&sound, table, rot);
         }
     }
 }
 
-fn assert_found(table: Table, change: fn(&Harness, Table)) {
-    let harness = grown();
-    let scrubber = harness.store().scrubber();
-    let before = scrubber.run().unwrap();
-    assert!(matches!(before, ScrubOutcome::Sound { .. }));
+fn assert_found(sound: &Harness, table: Table, change: fn(&Harness, Table)) {
+    let harness = sound.open_copy();
     change(&harness, table);
-    assert_damaged(scrubber.run());
+    assert_damaged(harness.store().scrubber().run());
     assert!(harness.path().join("checkpoint.damaged").exists());
 }
 

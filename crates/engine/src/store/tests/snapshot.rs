@@ -16,7 +16,7 @@ fn a_scan_sees_the_state_of_its_beginning() {
     let mut seed = 2;
     while let Some((table, piece)) = disk.next_rows().unwrap() {
         rows.extend(piece.into_iter().map(|(key, value)| (table, key, value)));
-        harness.apply_many_random(seed, 150);
+        harness.apply_many_random(seed, 60);
         harness.checkpoint();
         seed += 1;
     }

@@ -28,7 +28,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 40, max_shrink_iters: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: corndogs_fuzzing::case_count(20, 40), max_shrink_iters: 200, ..ProptestConfig::default() })]
 
     #[test]
     #[ignore = "slow"]

@@ -15,7 +15,7 @@ const ISSUER: &str = "https://login.example";
 fuzz_target!(
     /// A discovery document, a key set or a stored copy; each input is tried as all three.
     issuer_documents,
-    20_000,
+    4000,
     seeds,
     run
 );

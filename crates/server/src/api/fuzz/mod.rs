@@ -41,14 +41,14 @@ mod seeds;
 fuzz_target!(
     /// Sequences of requests, of all calls, that change the same state.
     requests,
-    5000,
+    1000,
     seeds::requests,
     run
 );
 fuzz_target!(
     /// Page tokens, and the metadata for idempotency keys and deadlines.
     page_and_metadata,
-    40_000,
+    8000,
     seeds::metadata,
     run_metadata
 );

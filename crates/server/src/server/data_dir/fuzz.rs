@@ -10,7 +10,7 @@ use corndogs_fuzzing::{Input, InputBuilder, fuzz_target, scratch_dir};
 fuzz_target!(
     /// The file must be read as it was written, or rejected, so that a directory is never mistaken for another node's.
     identity_file,
-    5000,
+    1000,
     seeds,
     run
 );

@@ -18,14 +18,14 @@ mod seeds;
 fuzz_target!(
     /// Commands with any content.
     log_commands,
-    5000,
+    1000,
     seeds::commands,
     commands_run
 );
 fuzz_target!(
     /// Stored idempotency outcomes and schedules.
     remembered_outcome,
-    100_000,
+    20_000,
     seeds::outcomes,
     outcome_run
 );

@@ -302,7 +302,8 @@ fn run(seed: u64, steps: usize) {
 /// `CORNDOGS_LIMIT_SEEDS=0..10000` overrides the default seeds.
 #[test]
 fn limits_hold_and_leave_nothing_behind_in_random_histories() {
-    let seeds = std::env::var("CORNDOGS_LIMIT_SEEDS").unwrap_or_else(|_| "0..20".into());
+    let default = format!("0..{}", corndogs_fuzzing::case_count(8, 20));
+    let seeds = std::env::var("CORNDOGS_LIMIT_SEEDS").unwrap_or(default);
     let (from, to) = seeds.split_once("..").unwrap();
     let seeds = (from.parse().unwrap()..to.parse().unwrap())
         .chain(FIRST_ACTION_SEED..FIRST_ACTION_SEED + 7)

@@ -14,7 +14,7 @@ const STAGES: [&str; 5] = ["new", "paid", "retry", "review", "invoice"];
 const LEASE_S: i64 = 60;
 
 /// An empty state is omitted from the request.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Call {
     /// With an `auto_target_state` and a timeout.
     Submit(&'static str, i64),
@@ -40,7 +40,7 @@ pub enum Call {
     LongHistory,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Style {
     WithAttempt,
     /// As in the original protocol.
@@ -106,6 +106,20 @@ pub struct User {
     pub waited_in: String,
 }
 
+/// Two users in the same situation make the same requests and get the same responses.
+#[derive(PartialEq, Eq, Hash)]
+pub struct Situation {
+    state_hash: u64,
+    index: u64,
+    next_seq: u64,
+    now_s: i64,
+    claimed_hash: Option<u64>,
+    moved_to: Option<(&'static str, &'static str)>,
+    stage: &'static str,
+    has_expiry: bool,
+    waited_in: String,
+}
+
 impl User {
     pub fn new(version: u32) -> Self {
         let mut user = Self {
@@ -126,6 +140,29 @@ impl User {
 
     pub fn task(&self) -> &Arc<Task> {
         self.store.live_tasks().next().unwrap()
+    }
+
+    pub fn situation(&self) -> Situation {
+        let Self {
+            store,
+            now_s,
+            claimed,
+            moved_to,
+            stage,
+            has_expiry,
+            waited_in,
+        } = self;
+        Situation {
+            state_hash: store.header().state_hash,
+            index: store.header().position.index,
+            next_seq: store.header().next_seq,
+            now_s: *now_s,
+            claimed_hash: claimed.as_deref().map(Task::hash),
+            moved_to: *moved_to,
+            stage,
+            has_expiry: *has_expiry,
+            waited_in: waited_in.clone(),
+        }
     }
 
     /// Makes a call, and returns whether it changed the task.

@@ -5,7 +5,9 @@
 
 mod calls;
 
-use calls::{CALLS, Call, SUBMITS, User};
+use std::collections::HashSet;
+
+use calls::{CALLS, Call, SUBMITS, Situation, User};
 
 use crate::version;
 
@@ -18,6 +20,8 @@ fn sequence_length() -> usize {
 struct Findings {
     sequences: u64,
     stranded: Vec<String>,
+    /// Each with the number of calls that followed. Many calls have the same effect as another one.
+    explored: HashSet<(Situation, usize)>,
 }
 
 /// Ends the task's lease and requeues it, as far as the user expects that to be necessary, and returns its state.
@@ -35,6 +39,9 @@ fn settled_state(mut user: User) -> String {
 }
 
 fn explore(user: &User, calls: &mut Vec<Call>, length: usize, findings: &mut Findings) {
+    if !findings.explored.insert((user.situation(), length)) {
+        return;
+    }
     findings.sequences += 1;
     let (state, stage) = (settled_state(user.clone()), user.stage);
     if state != stage {
@@ -69,15 +76,21 @@ fn explore(user: &User, calls: &mut Vec<Call>, length: usize, findings: &mut Fin
 /// Explores the sequences of this length after each beginning.
 fn check(beginnings: impl Iterator<Item = Vec<Call>>, length: usize) {
     let mut findings = Findings::default();
+    let mut begun = HashSet::new();
     for mut calls in beginnings {
         let mut user = User::new(version::NEWEST);
-        if calls.iter().all(|call| user.perform(*call)) {
+        let (&last, earlier) = calls.split_last().unwrap();
+        if earlier.iter().all(|call| user.perform(*call))
+            && begun.insert((user.situation(), last))
+            && user.perform(last)
+        {
             explore(&user, &mut calls, length, &mut findings);
         }
     }
     let Findings {
         sequences,
         mut stranded,
+        ..
     } = findings;
     let count = stranded.len();
     println!("{count} of {sequences} sequences strand the task");

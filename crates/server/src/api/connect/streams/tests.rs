@@ -194,7 +194,7 @@ mod fuzz {
     fuzz_target!(
         /// Bytes from a worker: the stream must end properly, and identically however they are chunked.
         json_stream,
-        300,
+        60,
         seeds,
         run
     );

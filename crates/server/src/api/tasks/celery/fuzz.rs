@@ -9,7 +9,7 @@ use super::message::Message;
 fuzz_target!(
     /// A task's payload.
     celery_message,
-    10_000,
+    2000,
     seeds,
     run
 );

@@ -20,7 +20,7 @@ use corndogs_fuzzing::{Input, InputBuilder, fuzz_target};
 fuzz_target!(
     /// A worker's messages, and changes of its session's leases.
     worker_stream,
-    20_000,
+    4000,
     seeds,
     run
 );

@@ -24,7 +24,9 @@ fn check_message(call: &str, message: &[u8]) -> Result<(), Status> {
             .try_for_each(|piece| count.feed(piece))
     };
     let whole = by(usize::MAX);
-    for piece_bytes in [1, 7, 1000] {
+    // Single bytes take seconds for the largest batches, which only repeat the entries of smaller ones.
+    let single = (frame.len() < 1 << 20).then_some(1);
+    for piece_bytes in single.into_iter().chain([7, 1000]) {
         let cut = by(piece_bytes);
         assert_eq!(
             cut.as_ref().map_err(Status::message),

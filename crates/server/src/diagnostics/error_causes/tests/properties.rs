@@ -80,7 +80,7 @@ const FRAGMENTS: &[&str] = &[
 ];
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(4000))]
+    #![proptest_config(ProptestConfig::with_cases(corndogs_fuzzing::case_count(800, 4000)))]
 
     #[test]
     fn any_text_has_a_short_cause(error in any::<String>()) {
