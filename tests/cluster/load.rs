@@ -25,7 +25,7 @@ use crate::common::{
 pub const CLIENTS: usize = 16;
 /// The longest rest of a client between two calls: the machine is small.
 const REST_US: u64 = 12_000;
-/// The longest pause of a client outside a burst, unless `CORNDOGS_LOAD_PAUSE_MS` says otherwise.
+/// The longest pause of a client outside a burst, unless `CORNDOGS_TEST_LOAD_PAUSE_MS` says otherwise.
 const PAUSE_MS: u64 = 1000;
 /// How long the clients stay at full speed after a wait for their progress.
 const BURST: Duration = Duration::from_millis(500);
@@ -181,7 +181,7 @@ struct Client {
 
 impl Client {
     async fn run(mut self) -> Record {
-        let pause_ms = env_number("CORNDOGS_LOAD_PAUSE_MS", PAUSE_MS);
+        let pause_ms = env_number("CORNDOGS_TEST_LOAD_PAUSE_MS", PAUSE_MS);
         // Separate, so that the seed repeats the choice of calls however many pauses there are.
         let mut pauses = Random(!self.random.0);
         let mut number = 0;

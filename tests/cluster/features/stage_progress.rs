@@ -289,7 +289,7 @@ async fn assert_no_stage_starves(limits: &[LimitKind], stride: usize, concurrenc
 async fn no_stage_starves_under_a_concurrency_limit_or_an_ordering_key() {
     use LimitKind::{Concurrency, Named, NamedByKey, OrderingKey, PerGroup};
     let limits = [Concurrency, PerGroup, Named, NamedByKey, OrderingKey];
-    let stride = env_number("CORNDOGS_PLACEMENT_STRIDE", 4) as usize;
+    let stride = env_number("CORNDOGS_TEST_PLACEMENT_STRIDE", 4) as usize;
     assert_no_stage_starves(&limits, stride, 16).await;
 }
 

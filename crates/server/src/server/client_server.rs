@@ -83,13 +83,7 @@ impl ClientServer {
     }
 
     /// Starts routing calls to the node.
-    pub fn open(
-        &self,
-        config: &Config,
-        guard: AccessGuard,
-        files: NodeFiles,
-        node: &Node,
-    ) {
+    pub fn open(&self, config: &Config, guard: AccessGuard, files: NodeFiles, node: &Node) {
         self.dispatch
             .set_services(build_services(config, guard, files, node));
     }
@@ -118,12 +112,7 @@ impl ClientServer {
     }
 }
 
-fn build_services(
-    config: &Config,
-    guard: AccessGuard,
-    files: NodeFiles,
-    node: &Node,
-) -> Services {
+fn build_services(config: &Config, guard: AccessGuard, files: NodeFiles, node: &Node) -> Services {
     let permits = Arc::new(Authorizer {
         guard,
         node: node.clone(),
