@@ -1,7 +1,4 @@
 //! Sixteen clients, spread over all nodes, that record their requests and responses.
-//!
-//! They work at full speed while a test waits for their progress and shortly afterwards, so a test does that right before a
-//! fault. Otherwise they pause between calls, which saves most of their CPU time.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -10,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use corndogs::proto::v1alpha1::*;
 use futures::future::join_all;
-use tokio::sync::Notify;
 
 use crate::common::cluster::Cluster;
 use crate::common::history::{CallOutcome, Event, History};
@@ -19,16 +15,12 @@ use crate::common::workload::{
     sort_submits_first,
 };
 use crate::common::{
-    Api, CallResult, FailureKind, Random, TEST_TIMEOUT, classify_failure, env_number, wait_until,
+    Api, CallResult, FailureKind, Random, TEST_TIMEOUT, classify_failure, wait_until,
 };
 
 pub const CLIENTS: usize = 16;
 /// The longest rest of a client between two calls: the machine is small.
 const REST_US: u64 = 12_000;
-/// The longest pause of a client outside a burst, unless `CORNDOGS_TEST_LOAD_PAUSE_MS` says otherwise.
-const PAUSE_MS: u64 = 1000;
-/// How long the clients stay at full speed after a wait for their progress.
-const BURST: Duration = Duration::from_millis(500);
 /// How long a client waits after a failure before it asks another node.
 const RETRY_AFTER: Duration = Duration::from_millis(5);
 
@@ -47,9 +39,6 @@ pub struct Record {
 struct Shared {
     addresses: Mutex<Vec<SocketAddr>>,
     stop: AtomicBool,
-    burst_end: Mutex<Instant>,
-    /// Ends the clients' pauses.
-    wake: Notify,
     base: Instant,
     /// When the newest acknowledged call began, in nanoseconds after the base.
     newest_ns: AtomicU64,
@@ -93,8 +82,6 @@ impl Load {
         let shared = Arc::new(Shared {
             addresses: Mutex::new(cluster.addresses()),
             stop: AtomicBool::new(false),
-            burst_end: Mutex::new(Instant::now() + BURST),
-            wake: Notify::new(),
             base: Instant::now(),
             newest_ns: AtomicU64::new(0),
             events: AtomicUsize::new(0),
@@ -125,7 +112,6 @@ impl Load {
     pub async fn progress_since(&self, moment: Instant) {
         let moment = moment.duration_since(self.shared.base).as_nanos();
         wait_until("an acknowledged call", async || {
-            self.burst(BURST);
             // A client whose test failed ends early: don't wait for the others.
             let failed = self.clients.iter().any(|client| client.is_finished());
             let newest = self.shared.newest_ns.load(Ordering::SeqCst);
@@ -140,23 +126,8 @@ impl Load {
         self.progress_since(Instant::now()).await;
     }
 
-    /// Keeps the clients at full speed for the whole of a fault that takes time, such as a graceful shutdown.
-    pub async fn during<T>(&self, fault: impl Future<Output = T>) -> T {
-        self.progress().await;
-        self.burst(TEST_TIMEOUT);
-        let result = fault.await;
-        self.burst(BURST);
-        result
-    }
-
-    fn burst(&self, length: Duration) {
-        *self.shared.burst_end.lock().unwrap() = Instant::now() + length;
-        self.shared.wake.notify_waiters();
-    }
-
     pub async fn stop(self) -> Record {
         self.shared.stop.store(true, Ordering::SeqCst);
-        self.shared.wake.notify_waiters();
         let mut all = Record::default();
         for record in join_all(self.clients).await {
             let record = record.unwrap();
@@ -181,9 +152,6 @@ struct Client {
 
 impl Client {
     async fn run(mut self) -> Record {
-        let pause_ms = env_number("CORNDOGS_TEST_LOAD_PAUSE_MS", PAUSE_MS);
-        // Separate, so that the seed repeats the choice of calls however many pauses there are.
-        let mut pauses = Random(!self.random.0);
         let mut number = 0;
         while !self.stops() {
             number += 1;
@@ -196,11 +164,6 @@ impl Client {
             self.shared.events.fetch_add(added, Ordering::SeqCst);
             let rest = Duration::from_micros(self.random.below(REST_US));
             tokio::time::sleep(rest).await;
-            let burst_end = *self.shared.burst_end.lock().unwrap();
-            if pause_ms > 0 && Instant::now() > burst_end && !self.stops() {
-                let pause = Duration::from_millis(pauses.below(pause_ms));
-                let _ = tokio::time::timeout(pause, self.shared.wake.notified()).await;
-            }
         }
         self.record.acks = vec![self.acks];
         self.record

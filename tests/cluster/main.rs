@@ -2,7 +2,6 @@
 //!
 //! `CORNDOGS_BIN` selects another binary to test, and `CORNDOGS_SEED` reproduces random choices.
 //! `CORNDOGS_FAULT_ROUNDS` sets the repetitions of each fault (20 in the full run).
-//! `CORNDOGS_TEST_LOAD_PAUSE_MS=0` keeps the background load at full speed between faults too, as in the full run.
 //! `CORNDOGS_TEST_PLACEMENT_STRIDE=1` runs each case of stage starvation with every placement of its workers.
 //! `CORNDOGS_RESTART_ROUNDS` sets how often the leader is killed and immediately restarted (100 in the full run).
 //! `CORNDOGS_AWAY_ENTRIES` sets how many log entries an absent node misses (1000000 in the full run).

@@ -70,7 +70,7 @@ async fn a_fault_of_any_node_loses_and_doubles_nothing() {
     let rounds = env_number("CORNDOGS_FAULT_ROUNDS", 1);
     let mut random = Random::seeded("faults");
     // With these options, snapshots and purges of the log happen during the load.
-    let mut cluster = Cluster::start_with(3, |setup| setup.arg("--snapshot-every", "200")).await;
+    let mut cluster = Cluster::start_with(3, |setup| setup.arg("--snapshot-every", "500")).await;
     let mut history = History::default();
     let mut table = Table::default();
     for round in 0..rounds {
@@ -82,13 +82,12 @@ async fn a_fault_of_any_node_loses_and_doubles_nothing() {
                 CALL_LIMIT,
             );
             load.progress().await;
-            tokio::time::sleep(Duration::from_millis(random.below(300))).await;
+            tokio::time::sleep(Duration::from_millis(300 + random.below(500))).await;
             let (follower, leader) = cluster.follower_and_leader(&mut random).await;
             let id = match victim {
                 Victim::Leader => leader,
                 Victim::Follower => follower,
             };
-            load.progress().await;
             let struck = Instant::now();
             strike(&mut cluster, id, blow, &load, &mut random).await;
             let mended = mend(&mut cluster, id, blow).await;

@@ -23,7 +23,6 @@ async fn a_leader_that_is_started_again_at_once_loses_and_doubles_nothing() {
         load.progress().await;
         tokio::time::sleep(Duration::from_millis(random.below(300))).await;
         let leader = cluster.leader().await;
-        load.progress().await;
         cluster.node_mut(leader).kill();
         cluster.node_mut(leader).start();
         load.progress().await;

@@ -21,7 +21,7 @@ async fn a_rolling_restart_shows_no_error_to_clients_that_try_another_node() {
     order.push(leader);
     for id in order {
         tokio::time::sleep(Duration::from_millis(200 + random.below(300))).await;
-        let end = load.during(cluster.node_mut(id).stop()).await;
+        let end = cluster.node_mut(id).stop().await;
         assert_eq!(end.code(), Some(0), "{}", cluster.node(id).stderr());
         load.progress().await;
         cluster.node_mut(id).start();

@@ -63,8 +63,6 @@ async fn what_one_node_acknowledged_every_node_shows_at_once() {
         .map(|id| cluster.api(id))
         .collect();
     for round in 0..25 {
-        // Followers lag only under load.
-        load.progress().await;
         written_and_read(&apis, &mut random, round).await;
     }
     let record = load.stop().await;

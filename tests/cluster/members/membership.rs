@@ -57,7 +57,7 @@ async fn remove(cluster: &mut Cluster, id: u64, asked: u64) {
 #[ignore = "slow"]
 async fn from_one_to_three_to_five_and_back_loses_nothing() {
     let mut random = Random::seeded("membership");
-    let mut cluster = Cluster::start_with(1, |setup| setup.arg("--snapshot-every", "200")).await;
+    let mut cluster = Cluster::start_with(1, |setup| setup.arg("--snapshot-every", "500")).await;
     let load = Load::start(&cluster, "members", &mut random, Duration::from_secs(20));
     load.progress().await;
     for id in 2..=5 {

@@ -144,7 +144,7 @@ async fn upgrade(cluster: &mut Cluster, load: &Load) {
     let mut order = cluster.other_ids(leader);
     order.push(leader);
     for id in order {
-        load.during(restart_with_this_build(cluster, id)).await;
+        restart_with_this_build(cluster, id).await;
         cluster.node_mut(id).wait_ready().await;
         load.progress().await;
     }

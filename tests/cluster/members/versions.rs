@@ -18,9 +18,9 @@ const MADE_UP: &str = "CORNDOGS_MADE_UP_VERSION";
 const HOLD: &str = "CORNDOGS_HOLD_VERSION";
 
 /// Restarts a node with the next program, which may hold the cluster's version back, or with this one.
-async fn restart(cluster: &mut Cluster, load: &Load, id: u64, is_next: bool, is_held: bool) {
+async fn restart(cluster: &mut Cluster, id: u64, is_next: bool, is_held: bool) {
     let node = cluster.node_mut(id);
-    let end = load.during(node.stop()).await;
+    let end = node.stop().await;
     assert_eq!(end.code(), Some(0), "{}", node.stderr());
     node.configure(|setup| {
         let mut setup = setup.without_env(MADE_UP).without_env(HOLD);
@@ -82,21 +82,21 @@ async fn a_cluster_goes_to_the_next_version_and_back_under_load() {
     load.progress().await;
     // All nodes run the next program and hold the version back; one of them leads.
     for id in 1..=3 {
-        restart(&mut cluster, &load, id, true, true).await;
+        restart(&mut cluster, id, true, true).await;
         load.progress().await;
     }
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(version(&cluster, 1).await, NEWEST);
     // So each node may return to the earlier program.
-    restart(&mut cluster, &load, 2, false, false).await;
+    restart(&mut cluster, 2, false, false).await;
     for id in [1, 3] {
-        restart(&mut cluster, &load, id, true, false).await;
-        load.progress().await;
+        restart(&mut cluster, id, true, false).await;
     }
+    load.progress().await;
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(version(&cluster, 1).await, NEWEST, "node 2 knows no other");
     // Once all nodes know the next version, the cluster has it.
-    restart(&mut cluster, &load, 2, true, false).await;
+    restart(&mut cluster, 2, true, false).await;
     wait_until("the cluster has the next version", async || {
         (version(&cluster, 2).await > NEWEST).then_some(())
     })
