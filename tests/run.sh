@@ -151,8 +151,7 @@ build_optimized() {
     ln -s ../debug/examples "$target/optimized/examples"
 }
 
-# With dozens of servers on one disk, a sync can take seconds, which fails the tests of leases and time limits.
-# The core tests, the applications and jepsen-lite still use the disk.
+# Dozens of servers would compete for one disk's syncs. The core tests, the applications and jepsen-lite still use the disk.
 keep_files_in_memory() {
     local needed_kib=$((10 << 20))
     [ -z "${TMPDIR:-}" ] && [ "$(df --output=avail /dev/shm | tail -n 1)" -gt $needed_kib ] || return 0
