@@ -39,7 +39,7 @@ pub(crate) fn start_reviews(view: &impl View, change: &Change) -> Result<Vec<Cha
     };
     let sizes = queues
         .into_iter()
-        .map(|(queue, groups)| (queue, groups.lanes().count()));
+        .map(|(queue, groups)| (queue, groups.lane_count()));
     let large = sizes.filter(|(_, groups)| *groups > MAX_IMMEDIATE_GROUPS);
     let reviews = large.map(|(queue, groups)| {
         let groups_left = groups as u64;

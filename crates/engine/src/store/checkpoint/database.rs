@@ -99,16 +99,24 @@ impl Checkpoint {
 
     /// All rows of a table, in key order.
     pub fn read_all<R: TableSchema>(&self) -> Result<Vec<(R::Key, R::Value)>> {
-        let mut rows: Vec<(R::Key, R::Value)> = Vec::new();
-        loop {
-            let from = rows.last().map(|(key, _)| key);
-            let from = from.map_or(Bound::Unbounded, Bound::Excluded);
-            let more = self.read::<R>(from, 1000)?;
-            if more.is_empty() {
-                return Ok(rows);
+        self.rows::<R>().collect()
+    }
+
+    /// Like [`Self::read_all`], but holds only one batch of rows in memory. The caller must stop at an error.
+    pub fn rows<R: TableSchema>(&self) -> impl Iterator<Item = Result<(R::Key, R::Value)>> {
+        let (mut batch, mut last) = (Vec::new().into_iter(), None);
+        std::iter::from_fn(move || {
+            if batch.len() == 0 {
+                let from = last.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+                let more = match self.read::<R>(from, 1000) {
+                    Ok(more) => more,
+                    Err(error) => return Some(Err(error)),
+                };
+                last = Some(more.last()?.0.clone());
+                batch = more.into_iter();
             }
-            rows.extend(more);
-        }
+            batch.next().map(Ok)
+        })
     }
 
     /// The prefixes of an index's keys: one for each lane.

@@ -11,7 +11,6 @@ use crate::store::checkpoint::packed_index::check_chunks;
 use crate::store::error::Result;
 use crate::store::ledger::counts::Counts;
 use crate::store::ledger::usage::Usage;
-use crate::store::memtable::group_heads::GroupHeads;
 use crate::store::memtable::offers::{EvalContext, Offers};
 use crate::store::memtable::state::StoreState;
 use crate::store::rows::key::RowKey;
@@ -45,11 +44,6 @@ impl StoreState {
         ensure_equal("index entries", &tables.check_indexes(disk)?, &entries)?;
         check_chunks::<Uuid>(disk)?;
         self.check_lists()?;
-        ensure_equal(
-            "group heads",
-            &GroupHeads::build(&self.head_source()?)?,
-            &self.group_heads,
-        )?;
         let mut offers = Offers::default();
         offers.build(&mut EvalContext::new(self))?;
         ensure_equal("group offers", &offers.dump(), &self.offers.dump())?;

@@ -3,7 +3,8 @@
 //! This lets metrics scrapes, the dashboard and count requests read all queues from a copy on another thread, without
 //! blocking commands. The first command to modify a shared chunk pays for copying it.
 
-use std::collections::{BTreeSet, HashSet};
+use std::cmp::Ordering;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use crate::store::rows::Name;
@@ -11,17 +12,23 @@ use crate::store::rows::Name;
 /// The maximum number of rows per chunk. Copying the map increments one reference count per chunk; the first change to
 /// a shared chunk copies it.
 const CHUNK_ROWS: usize = 128;
+/// A chunk's capacity grows by this fraction of its rows. Doubling would leave a third of a large map unused.
+const GROWTH_DIVISOR: usize = 8;
 
 /// Rows in the order of their names.
 #[derive(Clone, Debug)]
 pub struct CowMap<V> {
     /// No chunk is empty.
     pieces: Vec<Arc<Vec<(Name, V)>>>,
+    len: usize,
 }
 
 impl<V> Default for CowMap<V> {
     fn default() -> Self {
-        Self { pieces: Vec::new() }
+        Self {
+            pieces: Vec::new(),
+            len: 0,
+        }
     }
 }
 
@@ -41,7 +48,7 @@ impl<V> CowMap<V> {
 
     /// How many rows there are.
     pub fn len(&self) -> usize {
-        self.pieces.iter().map(|piece| piece.len()).sum()
+        self.len
     }
 
     /// The row of a name, with the map's own copy of the name.
@@ -76,21 +83,30 @@ impl<V> CowMap<V> {
     where
         V: PartialEq,
     {
-        let names = self.unshared(before).chain(before.unshared(self));
-        let names: BTreeSet<&Name> = names.collect();
-        names.into_iter().filter_map(move |name| {
-            let value = |map: &'a Self| map.get(name).map_or(none, |(_, value)| value);
-            let (now, before) = (value(self), value(before));
-            (now != before).then_some((name, now, before))
-        })
+        let mut rows = (
+            self.unshared(before).peekable(),
+            before.unshared(self).peekable(),
+        );
+        let merged = std::iter::from_fn(move || {
+            let order = match (rows.0.peek(), rows.1.peek()) {
+                (Some((now, _)), Some((before, _))) => now.cmp(before),
+                (Some(_), None) => Ordering::Less,
+                (None, _) => Ordering::Greater,
+            };
+            let now = rows.0.next_if(|_| order.is_le());
+            let before = rows.1.next_if(|_| order.is_ge());
+            let value = |row: Option<&'a (Name, V)>| row.map_or(none, |(_, value)| value);
+            Some((&now.or(before)?.0, value(now), value(before)))
+        });
+        merged.filter(|(_, now, before)| now != before)
     }
 
-    /// The names in the chunks that are not shared with another copy.
-    fn unshared<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a Name> {
+    /// The rows in the chunks that are not shared with another copy.
+    fn unshared<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a (Name, V)> {
         let shared: HashSet<_> = other.pieces.iter().map(Arc::as_ptr).collect();
         let pieces = self.pieces.iter();
         let pieces = pieces.filter(move |piece| !shared.contains(&Arc::as_ptr(piece)));
-        pieces.flat_map(|piece| piece.iter().map(|(name, _)| name))
+        pieces.flat_map(|piece| piece.iter())
     }
 
     /// The chunk that contains or would contain a name, and the position within it.
@@ -129,7 +145,11 @@ impl<V: Clone> CowMap<V> {
             (piece, Err(at)) => {
                 let (piece, at) = self.split_if_full(piece, at);
                 let rows = Arc::make_mut(&mut self.pieces[piece]);
+                if rows.len() == rows.capacity() {
+                    rows.reserve_exact(rows.len() / GROWTH_DIVISOR + 1);
+                }
                 rows.insert(at, (name.clone(), V::default()));
+                self.len += 1;
                 (piece, at)
             }
         };
@@ -143,8 +163,11 @@ impl<V: Clone> CowMap<V> {
         };
         let rows = Arc::make_mut(&mut self.pieces[piece]);
         rows.remove(at);
+        self.len -= 1;
         if rows.is_empty() {
             self.pieces.remove(piece);
+        } else if rows.len() < rows.capacity() / 4 {
+            rows.shrink_to(2 * rows.len());
         }
     }
 
@@ -152,14 +175,17 @@ impl<V: Clone> CowMap<V> {
     /// the row.
     fn split_if_full(&mut self, piece: usize, at: usize) -> (usize, usize) {
         let Some(rows) = self.pieces.get_mut(piece) else {
-            self.pieces.push(Arc::default());
+            self.pieces = vec![Arc::default()];
             return (piece, at);
         };
         if rows.len() < CHUNK_ROWS {
             return (piece, at);
         }
         let half = CHUNK_ROWS / 2;
-        let upper = Arc::make_mut(rows).split_off(half);
+        let lower = Arc::make_mut(rows);
+        let upper = lower.split_off(half);
+        // Copied, because mimalloc doesn't shrink an allocation of which half stays in use.
+        *lower = lower.to_vec();
         self.pieces.insert(piece + 1, Arc::new(upper));
         match at.checked_sub(half) {
             Some(at) => (piece + 1, at),

@@ -12,30 +12,123 @@ pub struct GroupCounts {
 /// The groups of one queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueGroups {
-    /// The counts of each group, over all states.
-    groups: CowMap<LaneCount>,
-    states: CowMap<StateGroups>,
+    groups: CowMap<GroupLanes>,
+    /// The counts of each state, over all groups.
+    states: CowMap<LaneCount>,
+    /// The number of lanes: pairs of a group and a state that hold live tasks.
+    lanes: usize,
 }
 
-/// The groups in one state.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StateGroups {
-    groups: CowMap<LaneCount>,
-    /// The live tasks of all these groups that can be claimed.
-    claimable: u64,
+/// The counts of one group in each state that holds its tasks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum GroupLanes {
+    /// The usual case with a key per task, which needs no allocation. A third variant would need eight more bytes, so
+    /// this one also stands for a group without tasks.
+    One(Name, LaneCount),
+    /// The sum, and at least two states.
+    Many(Box<(LaneCount, CowMap<LaneCount>)>),
+}
+
+const NO_TASKS: LaneCount = LaneCount {
+    live: 0,
+    delayed: 0,
+    in_flight: 0,
+};
+
+impl Default for GroupLanes {
+    fn default() -> Self {
+        Self::One(Name::default(), NO_TASKS)
+    }
+}
+
+impl GroupLanes {
+    fn total(&self) -> &LaneCount {
+        match self {
+            Self::One(_, count) => count,
+            Self::Many(many) => &many.0,
+        }
+    }
+
+    fn get(&self, state: &str) -> LaneCount {
+        match self {
+            Self::One(only, count) if **only == *state => *count,
+            Self::One(..) => NO_TASKS,
+            Self::Many(many) => many.1.get(state).map_or(NO_TASKS, |(_, count)| *count),
+        }
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (&Name, &LaneCount)> {
+        let (one, many) = match self {
+            Self::One(state, count) => ((count.live > 0).then_some((state, count)), None),
+            Self::Many(many) => (None, Some(&many.1)),
+        };
+        one.into_iter()
+            .chain(many.into_iter().flat_map(CowMap::iter))
+    }
+
+    /// The states whose counts differ from those in an earlier copy.
+    fn changed_since<'a>(&'a self, before: &'a Self) -> Vec<&'a Name> {
+        if let (Self::Many(now), Self::Many(before)) = (self, before) {
+            let states = now.1.differences(&before.1, &NO_TASKS);
+            return states.map(|(state, ..)| state).collect();
+        }
+        let states = self.iter().chain(before.iter()).map(|(state, _)| state);
+        states
+            .filter(|state| self.get(state) != before.get(state))
+            .collect()
+    }
+
+    /// Adds to the counts of a state. Returns whether the state is new.
+    fn add(&mut self, state: &Name, more: LaneCount) -> bool {
+        match self {
+            Self::One(_, count) if count.live == 0 => *self = Self::One(state.clone(), more),
+            Self::One(only, count) if only == state => {
+                count.increase(more);
+                return false;
+            }
+            Self::One(only, count) => {
+                let mut states = CowMap::default();
+                *states.get_or_default(only) = *count;
+                *self = Self::Many(Box::new((*count, states)));
+                return self.add(state, more);
+            }
+            Self::Many(many) => {
+                many.0.increase(more);
+                let count = many.1.get_or_default(state);
+                count.increase(more);
+                return *count == more;
+            }
+        }
+        true
+    }
+
+    /// Subtracts from the counts of a state. Returns the rest; none if they were too low.
+    fn subtract(&mut self, state: &str, less: LaneCount) -> Option<LaneCount> {
+        let left = self.get(state).checked_sub(less)?;
+        match self {
+            Self::One(_, count) => *count = left,
+            Self::Many(many) => {
+                many.0 = many.0.checked_sub(less)?;
+                subtract_count(&mut many.1, state, less);
+                if left.live == 0 && many.1.iter().nth(1).is_none() {
+                    let only = many.1.iter().next()?.0.clone();
+                    *self = Self::One(only, many.0);
+                }
+            }
+        }
+        Some(left)
+    }
 }
 
 impl GroupCounts {
-    /// The lanes whose counts differ from those in an earlier copy.
+    /// The lanes whose counts differ from those in an earlier copy. A lane may be listed twice.
     pub fn changed_since(&self, before: &Self) -> Vec<(Name, Name)> {
         let mut lanes = Vec::new();
-        let (no_queue, no_state) = (QueueGroups::default(), StateGroups::default());
-        let no_count = LaneCount::default();
+        let (no_queue, no_group) = (QueueGroups::default(), GroupLanes::default());
         for (queue, now, before) in self.queues.differences(&before.queues, &no_queue) {
-            for (state, now, before) in now.states.differences(&before.states, &no_state) {
-                let groups = now.groups.differences(&before.groups, &no_count);
-                lanes
-                    .extend(groups.map(|(group, ..)| CountKey::Group(queue, state, group).names()));
+            for (group, now, before) in now.groups.differences(&before.groups, &no_group) {
+                let states = now.changed_since(before).into_iter();
+                lanes.extend(states.map(|state| CountKey::Group(queue, state, group).names()));
             }
         }
         lanes
@@ -56,24 +149,24 @@ impl GroupCounts {
 
     /// The counts of a queue, state and group.
     pub fn lane(&self, queue: &str, state: &str, group: &str) -> LaneCount {
-        let state = self.queue(queue).and_then(|queue| queue.states.get(state));
-        let lane = state.and_then(|(_, state)| state.groups.get(group));
-        lane.map(|(_, lane)| *lane).unwrap_or_default()
+        let lane = self.queue(queue).and_then(|queue| queue.lane(state, group));
+        lane.map_or(NO_TASKS, |(_, count)| count)
     }
 
     /// Tasks of groups in a queue and state that can be claimed. Ignores limits.
     pub fn claimable(&self, queue: &str, state: &str) -> u64 {
         let state = self.queue(queue).and_then(|queue| queue.states.get(state));
-        state.map_or(0, |(_, state)| state.claimable)
+        state.map_or(0, |(_, count)| count.claimable())
     }
 
     /// Adds to the counts of a group.
     pub fn add(&mut self, queue: &Name, state: &Name, group: &Name, more: LaneCount) {
         let counts = self.queues.get_or_default(queue);
-        counts.groups.get_or_default(group).increase(more);
-        let state = counts.states.get_or_default(state);
-        state.groups.get_or_default(group).increase(more);
-        state.claimable += more.claimable();
+        counts.states.get_or_default(state).increase(more);
+        // A task that was read from the checkpoint has its own copy of the name.
+        let state = counts.states.get(state).map_or(state, |(name, _)| name);
+        let is_new = counts.groups.get_or_default(group).add(state, more);
+        counts.lanes += usize::from(is_new);
     }
 
     /// Subtracts from the counts of a group. Returns whether they were high enough.
@@ -82,24 +175,21 @@ impl GroupCounts {
         let Some(counts) = self.queues.get_mut(queue) else {
             return false;
         };
-        let Some(in_state) = counts.states.get_mut(state) else {
+        let Some(lanes) = counts.groups.get_mut(group) else {
             return false;
         };
-        let claimable = less.claimable();
-        let was_counted = subtract_count(&mut in_state.groups, group, less)
-            && subtract_count(&mut counts.groups, group, less)
-            && in_state.claimable >= claimable;
-        if !was_counted {
+        let Some(left) = lanes.subtract(state, less) else {
             return false;
+        };
+        if lanes.total().live == 0 {
+            counts.groups.remove(group);
         }
-        in_state.claimable -= claimable;
-        if in_state.groups.is_empty() {
-            counts.states.remove(state);
-        }
+        counts.lanes -= usize::from(left.live == 0);
+        let was_counted = subtract_count(&mut counts.states, state, less);
         if counts.groups.is_empty() {
             self.queues.remove(queue);
         }
-        true
+        was_counted
     }
 }
 
@@ -122,13 +212,19 @@ impl QueueGroups {
     /// The groups whose names come after `name`, and their counts over all states.
     pub fn iter_after(&self, name: &str) -> impl Iterator<Item = (&Name, &LaneCount)> {
         let from = self.groups.iter_from(name);
-        from.filter(move |(group, _)| ***group > *name)
+        let after = from.filter(move |(group, _)| ***group > *name);
+        after.map(|(group, lanes)| (group, lanes.total()))
     }
 
-    /// Tasks of a group that workers hold.
-    pub fn in_flight(&self, group: &str) -> u64 {
-        let count = self.groups.get(group);
-        count.map_or(0, |(_, count)| count.in_flight)
+    /// The counts of a group in a state, and its [`Self::interned_name`]; none if it has no tasks in any state.
+    pub fn lane(&self, state: &str, group: &str) -> Option<(&Name, LaneCount)> {
+        let (name, lanes) = self.groups.get(group)?;
+        Some((name, lanes.get(state)))
+    }
+
+    /// The counts of the grouped tasks in a state.
+    pub fn in_state(&self, state: &str) -> LaneCount {
+        self.states.get(state).map_or(NO_TASKS, |(_, count)| *count)
     }
 
     /// The group's name, sharing memory with its live tasks.
@@ -136,18 +232,27 @@ impl QueueGroups {
         self.groups.get(group).map(|(name, _)| name)
     }
 
-    /// All lanes: state, group and counts.
+    /// All lanes, ordered by group: state, group and counts.
     pub fn lanes(&self) -> impl Iterator<Item = (&Name, &Name, LaneCount)> {
-        let states = self.states.iter();
-        states.flat_map(|(state, groups)| {
-            let groups = groups.groups.iter();
-            groups.map(move |(group, count)| (state, group, *count))
+        self.groups.iter().flat_map(|(group, lanes)| {
+            lanes
+                .iter()
+                .map(move |(state, count)| (state, group, *count))
         })
+    }
+
+    /// The number of [`Self::lanes`].
+    pub fn lane_count(&self) -> usize {
+        self.lanes
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use proptest::prelude::*;
+
     use super::*;
 
     #[test]
@@ -161,8 +266,12 @@ mod tests {
         let mut counts = GroupCounts::default();
         counts.add(&queue, &state, &group, count(1, 0));
         counts.add(&queue, &"t".into(), &group, count(0, 1));
-        let groups = counts.queue("q");
-        assert_eq!(groups.map(|groups| groups.in_flight("g")), Some(1));
+        let groups = counts.queue("q").unwrap();
+        let sums = groups
+            .iter_after("")
+            .map(|(_, sum)| (sum.live, sum.in_flight));
+        assert_eq!(sums.collect::<Vec<_>>(), [(2, 1)]);
+        assert_eq!(groups.lane_count(), 2);
         counts.add(&queue, &state, &group, count(0, 0));
         assert_eq!(counts.claimable("q", "s"), 1);
         assert_eq!(counts.claimable("q", "t"), 0);
@@ -171,5 +280,38 @@ mod tests {
         assert!(counts.subtract("q", "s", "g", count(1, 0)));
         assert!(counts.subtract("q", "t", "g", count(0, 1)));
         assert_eq!(counts, GroupCounts::default());
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(corndogs_fuzzing::case_count(50, 256)))]
+
+        #[test]
+        fn counts_and_their_changes_match_a_plain_map(
+            steps in prop::collection::vec((any::<bool>(), "[a-c]", "[x-z]", any::<bool>()), 0..100),
+        ) {
+            let one = LaneCount { live: 1, ..NO_TASKS };
+            let (mut counts, mut model) = (GroupCounts::default(), BTreeMap::new());
+            let mut frozen = (counts.clone(), model.clone());
+            for (is_added, state, group, freezes) in steps {
+                let (queue, state, group) = (Name::from("q"), Name::from(state), Name::from(group));
+                let live: &mut u64 = model.entry(CountKey::Group(&queue, &state, &group).names()).or_default();
+                if is_added {
+                    counts.add(&queue, &state, &group, one);
+                    *live += 1;
+                } else {
+                    prop_assert_eq!(counts.subtract(&queue, &state, &group, one), *live > 0);
+                    *live = live.saturating_sub(1);
+                }
+                prop_assert_eq!(counts.lane(&queue, &state, &group).live, *live);
+                let lanes = counts.queue("q").map_or(0, QueueGroups::lane_count);
+                prop_assert_eq!(lanes, model.values().filter(|live| **live > 0).count());
+                let changed = model.iter().filter(|(key, live)| frozen.1.get(*key).unwrap_or(&0) != *live);
+                let changed: BTreeSet<_> = changed.map(|(key, _)| key.clone()).collect();
+                prop_assert_eq!(BTreeSet::from_iter(counts.changed_since(&frozen.0)), changed);
+                if freezes {
+                    frozen = (counts.clone(), model.clone());
+                }
+            }
+        }
     }
 }

@@ -1,9 +1,10 @@
 //! The current usage of limits, by key. It is never stored, but summed from rows and counts, so capacity cannot leak.
 
-use std::collections::HashMap;
+use foldhash::HashMap;
 
 use super::controls::{Controls, UsageScope};
 use super::counts::{Counts, LOST_PAYLOAD_UNIT, SUSPENDED_UNIT};
+use super::cow_map::CowMap;
 use super::keyed_limits::Limit;
 use crate::proto::durable::Hold;
 use crate::store::rows::{DEAD, LaneCount, Name, Task, TaskCondition, group_key};
@@ -97,9 +98,53 @@ impl KeyUsage {
     }
 }
 
+/// A [`KeyUsage`] in a quarter of the memory if the key has only waiting tasks, as nearly all keys of a backlog do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum PackedUsage {
+    Waiting(u64),
+    Other(Box<KeyUsage>),
+}
+
+impl Default for PackedUsage {
+    fn default() -> Self {
+        Self::Waiting(0)
+    }
+}
+
+impl PackedUsage {
+    fn get(&self) -> KeyUsage {
+        match *self {
+            Self::Waiting(waiting) => KeyUsage {
+                waiting,
+                ..KeyUsage::default()
+            },
+            Self::Other(ref usage) => **usage,
+        }
+    }
+
+    fn update(&mut self, change: impl FnOnce(&mut KeyUsage)) {
+        let mut usage = self.get();
+        change(&mut usage);
+        let only_waiting = Self::Waiting(usage.waiting);
+        match self {
+            _ if only_waiting.get() == usage => *self = only_waiting,
+            Self::Other(boxed) => **boxed = usage,
+            Self::Waiting(_) => *self = Self::Other(Box::new(usage)),
+        }
+    }
+}
+
+/// The usage of the keys in one scope.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct ScopeUsage {
+    /// How many values the keys have.
+    depth: usize,
+    keys: CowMap<PackedUsage>,
+}
+
 /// The usage of all keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Usage(HashMap<UsageScope, HashMap<Name, KeyUsage>>);
+pub struct Usage(HashMap<UsageScope, ScopeUsage>);
 
 impl Usage {
     /// Computes all usage from the counts.
@@ -118,17 +163,18 @@ impl Usage {
 
     /// The usage of one key.
     pub fn get(&self, measure: &UsageScope, key: &str) -> KeyUsage {
-        let keys = self.0.get(measure);
-        let found = keys.and_then(|keys| keys.get(key));
-        found.copied().unwrap_or_default()
+        let found = self.0.get(measure).and_then(|scope| scope.keys.get(key));
+        found.map(|(_, usage)| usage.get()).unwrap_or_default()
     }
 
-    /// All keys with nonzero usage, in arbitrary order.
+    /// All keys with nonzero usage, in key order.
     pub fn keys<'a>(
         &'a self,
         measure: &UsageScope,
-    ) -> impl Iterator<Item = (&'a Name, &'a KeyUsage)> + use<'a> {
-        self.0.get(measure).into_iter().flatten()
+    ) -> impl Iterator<Item = (&'a Name, KeyUsage)> + use<'a> {
+        let scope = self.0.get(measure).into_iter();
+        let keys = scope.flat_map(|scope| scope.keys.iter());
+        keys.map(|(key, usage)| (key, usage.get()))
     }
 
     /// Counts one more task.
@@ -137,10 +183,8 @@ impl Usage {
             return;
         }
         for (measure, depth, limit) in controls.measures(&task.queue) {
-            if let Some(key) = key_at(&measure, &task.extras.group, depth) {
-                let more = KeyUsage::of_task(task, limit);
-                self.add(measure, key, more);
-            }
+            let more = KeyUsage::of_task(task, limit);
+            self.add((measure, depth), &task.extras.group, more);
         }
     }
 
@@ -150,57 +194,66 @@ impl Usage {
             return;
         }
         for (measure, depth, limit) in controls.measures(&task.queue) {
-            if let Some(key) = key_at(&measure, &task.extras.group, depth) {
-                self.subtract(&measure, key, KeyUsage::of_task(task, limit));
-            }
+            let less = KeyUsage::of_task(task, limit);
+            self.subtract((measure, depth), &task.extras.group, less);
         }
     }
 
     /// Adds or removes a hold.
     pub fn count_hold(&mut self, controls: &Controls, hold: &Hold, is_new: bool) {
-        for (measure, key, usage) in usage_of_hold(controls, hold) {
+        for (scope, usage) in usage_of_hold(controls, hold) {
             match is_new {
-                true => self.add(measure, key, usage),
-                false => self.subtract(&measure, key, usage),
+                true => self.add(scope, &hold.group.as_str().into(), usage),
+                false => self.subtract(scope, &hold.group, usage),
             }
         }
     }
 
     fn add_holds(&mut self, controls: &Controls, is_selected: impl Fn(&UsageScope) -> bool) {
-        let all = controls
-            .holds()
-            .iter()
-            .flat_map(|(_, hold)| usage_of_hold(controls, hold));
-        for (measure, key, usage) in all.filter(|(measure, ..)| is_selected(measure)) {
-            self.add(measure, key, usage);
-        }
-    }
-
-    fn subtract(&mut self, measure: &UsageScope, key: &str, less: KeyUsage) {
-        let Some(keys) = self.0.get_mut(measure) else {
-            return;
-        };
-        if let Some(sum) = keys.get_mut(key) {
-            sum.subtract(less);
-            if *sum == KeyUsage::default() {
-                keys.remove(key);
+        for (_, hold) in controls.holds().iter() {
+            for (scope, usage) in usage_of_hold(controls, hold) {
+                if is_selected(&scope.0) {
+                    self.add(scope, &hold.group.as_str().into(), usage);
+                }
             }
         }
-        if keys.is_empty() {
-            self.0.remove(measure);
+    }
+
+    /// Subtracts from the usage of a group's key, if it has one at this depth.
+    fn subtract(&mut self, (measure, depth): (UsageScope, usize), group: &str, less: KeyUsage) {
+        let Some((scope, key)) = self.0.get_mut(&measure).zip(key_at(&measure, group, depth))
+        else {
+            return;
+        };
+        if let Some(sum) = scope.keys.get_mut(key) {
+            sum.update(|sum| sum.subtract(less));
+            if *sum == PackedUsage::default() {
+                scope.keys.remove(key);
+            }
+        }
+        if scope.keys.is_empty() {
+            self.0.remove(&measure);
         }
     }
 
-    /// Recomputes the usage that depends on a queue's settings.
+    /// Updates the usage that depends on a queue's settings. Only a scope whose keys have changed is computed again,
+    /// since that reads all groups.
     pub fn recompute_queue(&mut self, controls: &Controls, counts: &Counts, queue: &Name) {
-        self.0.remove(&UsageScope::Groups(queue.clone()));
-        self.0.remove(&UsageScope::Order(queue.clone()));
-        self.add_holds(controls, |scope| {
-            matches!(scope, UsageScope::Groups(name) | UsageScope::Order(name) if name == queue)
-        });
-        for (measure, depth, limit) in controls.measures(queue) {
-            if limit.is_none() {
-                self.add_queue(counts, queue, (measure, depth, limit));
+        for measure in [
+            UsageScope::Groups(queue.clone()),
+            UsageScope::Order(queue.clone()),
+        ] {
+            let wanted = controls
+                .measures(queue)
+                .find(|(other, ..)| *other == measure);
+            let depth = self.0.get(&measure).map(|scope| scope.depth);
+            if depth == wanted.as_ref().map(|(_, depth, _)| *depth) {
+                continue;
+            }
+            self.0.remove(&measure);
+            if let Some(wanted) = wanted {
+                self.add_holds(controls, |scope| *scope == measure);
+                self.add_queue(counts, queue, wanted);
             }
         }
     }
@@ -223,15 +276,22 @@ impl Usage {
         self.0.remove(&UsageScope::Limit(limit.kept.number));
     }
 
-    fn add(&mut self, measure: UsageScope, key: &str, more: KeyUsage) {
-        if more == KeyUsage::default() {
+    /// Adds to the usage of a group's key, if it has one at this depth.
+    fn add(&mut self, (measure, depth): (UsageScope, usize), group: &Name, more: KeyUsage) {
+        let Some(key) = key_at(&measure, group, depth).filter(|_| more != KeyUsage::default())
+        else {
             return;
-        }
-        let keys = self.0.entry(measure).or_default();
-        match keys.get_mut(key) {
-            Some(sum) => sum.add(more),
-            None => drop(keys.insert(key.into(), more)),
-        }
+        };
+        let scope = self.0.entry(measure).or_default();
+        scope.depth = depth;
+        let sum = if key.len() == group.len() {
+            scope.keys.get_or_default(group)
+        } else if let Some(sum) = scope.keys.get_mut(key) {
+            sum
+        } else {
+            scope.keys.get_or_default(&key.into())
+        };
+        sum.update(|sum| sum.add(more));
     }
 
     /// Adds the usage of a queue's tasks.
@@ -248,31 +308,24 @@ impl Usage {
             _ => KeyUsage { reserved: 0, ..sum },
         };
         let groups = counts.groups().queue(queue);
-        let lanes = groups.into_iter().flat_map(|groups| groups.lanes());
-        let mut in_groups: HashMap<&Name, KeyUsage> = HashMap::new();
-        for (state, group, lane) in lanes {
+        let scope = || (measure.clone(), depth);
+        for (state, group, lane) in groups.into_iter().flat_map(|groups| groups.lanes()) {
             let mut sum = plain(KeyUsage::of_lane(state, lane));
             if group_key::is_holder_lane(group) {
                 sum.holders = sum.waiting;
             }
-            in_groups.entry(state).or_default().add(sum);
-            if let Some(key) = key_at(&measure, group, depth) {
-                self.add(measure.clone(), key, sum);
-            }
+            self.add(scope(), group, sum);
         }
-        // The remaining tasks have no group.
-        if depth == 0 || matches!(measure, UsageScope::Groups(_)) {
-            let states = counts.queue(queue).into_iter();
-            for (state, lane) in states.flat_map(|queue| queue.states.iter()) {
-                let mut sum = plain(KeyUsage::of_lane(state, *lane));
-                sum.subtract(in_groups.get(state).copied().unwrap_or_default());
-                self.add(measure.clone(), "", sum);
-            }
+        let states = counts.queue(queue).into_iter();
+        for (state, lane) in states.flat_map(|queue| queue.states.iter()) {
+            let grouped = groups
+                .map(|groups| groups.in_state(state))
+                .unwrap_or_default();
+            let ungrouped = lane.checked_sub(grouped).unwrap_or_default();
+            let sum = plain(KeyUsage::of_lane(state, ungrouped));
+            self.add(scope(), &Name::default(), sum);
         }
         for (of_unit, group, count) in counts.units(queue) {
-            let Some(key) = key_at(&measure, group, depth) else {
-                continue;
-            };
             let sum = match of_unit {
                 "" => KeyUsage {
                     retries: count.live,
@@ -283,11 +336,15 @@ impl Usage {
                     ..KeyUsage::default()
                 },
                 LOST_PAYLOAD_UNIT => {
-                    if let Some(sum) = self.0.get_mut(&measure).and_then(|keys| keys.get_mut(key)) {
-                        sum.delayed = sum.delayed.saturating_sub(count.live);
-                        sum.dead += count.live;
+                    let delayed = KeyUsage {
+                        delayed: count.live,
+                        ..KeyUsage::default()
+                    };
+                    self.subtract(scope(), group, delayed);
+                    KeyUsage {
+                        dead: count.live,
+                        ..KeyUsage::default()
                     }
-                    continue;
                 }
                 _ if of_unit == unit => KeyUsage {
                     reserved: count.in_flight,
@@ -295,7 +352,7 @@ impl Usage {
                 },
                 _ => continue,
             };
-            self.add(measure.clone(), key, sum);
+            self.add(scope(), &group.into(), sum);
         }
     }
 }
@@ -303,20 +360,20 @@ impl Usage {
 /// Whether a hold counts towards this key.
 pub fn is_used_by_hold(controls: &Controls, hold: &Hold, scope: &UsageScope, key: &str) -> bool {
     let used = usage_of_hold(controls, hold);
-    used.iter().any(|used| used.0 == *scope && used.1 == key)
+    used.iter().any(|((measure, depth), _)| {
+        measure == scope && key_at(measure, &hold.group, *depth) == Some(key)
+    })
 }
 
-fn usage_of_hold<'a>(controls: &Controls, hold: &'a Hold) -> Vec<(UsageScope, &'a str, KeyUsage)> {
+/// The usage of a hold in each scope of its queue, with the depth of that scope.
+fn usage_of_hold(controls: &Controls, hold: &Hold) -> Vec<((UsageScope, usize), KeyUsage)> {
     if hold.is_keyless {
         return Vec::new();
     }
     let queue = Name::from(hold.queue.as_str());
-    let counted = controls
-        .measures(&queue)
-        .filter_map(|(measure, depth, limit)| {
-            let key = key_at(&measure, &hold.group, depth)?;
-            Some((measure, key, KeyUsage::of_hold(hold, limit)))
-        });
+    let measures = controls.measures(&queue);
+    let counted =
+        measures.map(|(measure, depth, limit)| ((measure, depth), KeyUsage::of_hold(hold, limit)));
     counted.collect()
 }
 

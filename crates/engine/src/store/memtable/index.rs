@@ -23,6 +23,8 @@ pub struct Index<K> {
     queues: HashMap<Name, Lanes<K>, RandomState>,
     /// How many keys changed in all active overlays together.
     active_keys: usize,
+    /// How many lanes were added since the last freeze.
+    new_lanes: usize,
 }
 
 impl<K> Default for Index<K> {
@@ -30,6 +32,7 @@ impl<K> Default for Index<K> {
         Self {
             queues: HashMap::default(),
             active_keys: 0,
+            new_lanes: 0,
         }
     }
 }
@@ -98,7 +101,10 @@ impl<K: IndexKey> Index<K> {
         };
         let lane = match lanes.get_mut(lane) {
             Some(lane) => lane,
-            None => lanes.entry(lane.clone()).or_default(),
+            None => {
+                self.new_lanes += 1;
+                lanes.entry(lane.clone()).or_default()
+            }
         };
         let before = lane.active().len();
         match uuid {
@@ -132,9 +138,14 @@ impl<K: IndexKey> Index<K> {
         self.active_keys
     }
 
+    /// How many lanes were added since the last freeze.
+    pub fn new_lanes(&self) -> usize {
+        self.new_lanes
+    }
+
     /// Freezes and returns the changes since the last freeze.
     pub fn freeze(&mut self) -> Box<dyn FrozenTable> {
-        self.active_keys = 0;
+        (self.active_keys, self.new_lanes) = (0, 0);
         let mut frozen = Vec::new();
         for (queue, lanes) in &mut self.queues {
             for (name, lane) in lanes {

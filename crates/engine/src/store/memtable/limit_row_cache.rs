@@ -20,7 +20,8 @@ pub struct LimitRowCache(RefCell<Cached>);
 
 #[derive(Debug, Default)]
 struct Cached {
-    rows: HashMap<Name, Option<ExpiringRow>, RandomState>,
+    /// Boxed, because most keys of a large backlog have no row.
+    rows: HashMap<Name, Option<Box<ExpiringRow>>, RandomState>,
     bytes: usize,
 }
 
@@ -36,14 +37,14 @@ impl LimitRowCache {
         }
         let mut cached = self.0.borrow_mut();
         if let Some(row) = cached.rows.get(key) {
-            return Ok(row.clone());
+            return Ok(row.as_deref().cloned());
         }
         let row = read()?;
         if cached.bytes > MAX_BYTES {
             *cached = Cached::default();
         }
         cached.bytes += bytes_of(key, row.as_ref());
-        cached.rows.insert(key.into(), row.clone());
+        cached.rows.insert(key.into(), row.clone().map(Box::new));
         Ok(row)
     }
 
@@ -53,7 +54,7 @@ impl LimitRowCache {
         if ExpiringKey::is_limit_state(key)
             && let Some(row) = cached.rows.remove(key)
         {
-            cached.bytes -= bytes_of(key, row.as_ref());
+            cached.bytes -= bytes_of(key, row.as_deref());
         }
     }
 }

@@ -12,7 +12,6 @@ mod apply;
 pub mod claim_wakeups;
 pub mod failed_tasks;
 pub mod frozen_counts;
-pub mod group_heads;
 pub mod hash_history;
 mod index;
 mod labels;

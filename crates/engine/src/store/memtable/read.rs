@@ -76,9 +76,9 @@ impl StoreState {
         };
         let mut first = next(state)?;
         if self.counts().groups().claimable(queue, state) > 0 {
-            first = min_by_claim_order(first, self.group_heads.next(queue, state, Some(after)));
+            first = min_by_claim_order(first, self.offers.next_head(queue, state, Some(after)));
             // A group whose head is at or before that position may have a later task that comes next.
-            for group in self.group_heads.groups_upto(queue, state, after) {
+            for group in self.offers.groups_upto(queue, state, after) {
                 first = min_by_claim_order(first, next(&lane_name(&state.into(), group))?);
             }
         }
@@ -261,7 +261,7 @@ impl View for StoreState {
     }
 
     fn has_many_groups(&self, queue: &str, state: &str) -> bool {
-        self.group_heads.count(queue, state) > MANY_GROUPS
+        self.offers.head_count(queue, state) > MANY_GROUPS
     }
 
     fn next_group_head(
@@ -272,7 +272,7 @@ impl View for StoreState {
     ) -> Result<Option<Arc<Task>>> {
         let ready = &self.tables.ready;
         let plain = ready.next(queue, state, after.as_ref(), self.disk()?)?;
-        let head = self.group_heads.next(queue, state, after);
+        let head = self.offers.next_head(queue, state, after);
         let next = min_by_claim_order(plain, head);
         next.map(|(_, uuid)| self.load_ready(queue, state, uuid))
             .transpose()

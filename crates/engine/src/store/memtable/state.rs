@@ -9,11 +9,10 @@ use uuid::Uuid;
 use super::claim_wakeups::{ClaimWakeups, WakeupCollector};
 use super::failed_tasks::{FailedTaskChange, FailedTaskTracker};
 use super::frozen_counts::FrozenCounts;
-use super::group_heads::{GroupHeads, HeadSource};
 use super::hash_history::{HashHistory, HashSample};
 use super::lease_events::{self, LeaseFeed, WatchedSessions};
 use super::limit_row_cache::LimitRowCache;
-use super::offers::{EvalContext, OfferSource, Offers};
+use super::offers::{EvalContext, Head, OfferSource, Offers};
 use super::span_collector::SpanCollector;
 use super::tables::Tables;
 use super::task_lists::StaleEntries;
@@ -28,7 +27,7 @@ use crate::store::ledger::documents::Documents;
 use crate::store::ledger::history_size::HistorySize;
 use crate::store::ledger::queue_sizes::QueueSizes;
 use crate::store::rows::{
-    HashedBytes, Header, Name, Record, RowSizes, StoredHeader, Task, Timer, schema,
+    HashedBytes, Header, Name, Record, RowSizes, StoredHeader, Task, Timer, lane_name, schema,
 };
 use crate::store::stats::Stats;
 use crate::store::view::{TimerRange, View};
@@ -39,6 +38,8 @@ use crate::version;
 const KEY_BYTES: usize = 90;
 /// The additional memory used by a changed task or expiring row, excluding its variable-length fields.
 const ROW_BYTES: usize = 330;
+/// The additional memory used by a changed lane of the ready index. With a key per task, each task has its own lane.
+const LANE_BYTES: usize = 1000;
 
 /// The sums that are not stored, but computed while a checkpoint is verified or built.
 #[derive(Debug, Default)]
@@ -62,9 +63,7 @@ pub struct StoreState {
     pub(in crate::store) ledger: Ledger,
     pub(in crate::store) tables: Tables,
     pub(in crate::store) outdated: StaleEntries,
-    /// The first claimable task of each group.
-    pub(in crate::store) group_heads: GroupHeads,
-    /// The group heads that limits admit.
+    /// The first claimable task of each group, and which of them limits admit.
     pub(in crate::store) offers: Offers,
     pub(in crate::store) limit_rows: LimitRowCache,
     /// Collects wakeups for waiting claims.
@@ -116,8 +115,7 @@ impl StoreState {
     ) -> Result<Self> {
         let header = disk.header()?.header;
         check_version(header.version, known_version)?;
-        let counts = disk.read_all::<schema::Counts>()?;
-        let counts: Counts = counts.into_iter().collect();
+        let counts: Counts = disk.rows::<schema::Counts>().collect::<Result<_>>()?;
         let documents = disk.read_all::<schema::Documents>()?;
         let figures = disk.read_all::<schema::Figures>()?;
         let ledger = Ledger::new(
@@ -135,7 +133,6 @@ impl StoreState {
                 ..Tables::default()
             },
             outdated: StaleEntries::default(),
-            group_heads: GroupHeads::default(),
             offers: Offers::default(),
             limit_rows: LimitRowCache::default(),
             notes: WakeupCollector::default(),
@@ -162,7 +159,6 @@ impl StoreState {
             hashes: HashHistory::default(),
             dirty_since: None,
         };
-        state.group_heads = GroupHeads::build(&state.head_source()?)?;
         state.update_offers(Offers::build)?;
         Ok(state)
     }
@@ -203,6 +199,7 @@ impl StoreState {
             + tables.expiring.active().put_count();
         rows * ROW_BYTES
             + (tables.active_keys() + self.outdated.len()) * KEY_BYTES
+            + tables.ready.new_lanes() * LANE_BYTES
             + self.loose_bytes
     }
 
@@ -381,28 +378,6 @@ impl StoreState {
         disk.check_not_corrupt().map(|()| disk)
     }
 
-    pub(in crate::store) fn head_source(&self) -> Result<HeadSource<'_>> {
-        Ok(HeadSource {
-            ready: &self.tables.ready,
-            counts: self.counts().groups(),
-            disk: self.disk()?,
-            expired_upto_ns: self.expired_upto_ns(),
-        })
-    }
-
-    /// Updates the head of a group in a queue and state.
-    pub(in crate::store) fn update_group_head(
-        &mut self,
-        lane: (&Name, &Name, &Name),
-    ) -> Result<()> {
-        let mut heads = std::mem::take(&mut self.group_heads);
-        let followed = self
-            .head_source()
-            .and_then(|source| heads.update(lane, &source));
-        self.group_heads = heads;
-        followed
-    }
-
     /// Updates the offers, which determine the tasks that claims can get.
     pub(in crate::store) fn update_offers(
         &mut self,
@@ -421,7 +396,20 @@ impl StoreState {
 }
 
 impl OfferSource for StoreState {
-    fn group_heads(&self) -> &GroupHeads {
-        &self.group_heads
+    fn read_head(&self, lane: (&Name, &Name), group: &str) -> Result<Option<(&Name, Head)>> {
+        let (queue, state) = lane;
+        let found = self.counts().groups().queue(queue);
+        let found = found.and_then(|groups| groups.lane(state, group));
+        let Some((group, count)) = found.filter(|(_, count)| count.claimable() > 0) else {
+            return Ok(None);
+        };
+        let (ready, lane) = (&self.tables.ready, lane_name(state, group));
+        let first = ready.first_unexpired(queue, &lane, self.expired_upto_ns(), self.disk()?)?;
+        let head = first.map(|(place, uuid)| Head {
+            place,
+            uuid,
+            claimable: count.claimable(),
+        });
+        Ok(head.map(|head| (group, head)))
     }
 }

@@ -25,19 +25,13 @@ impl StoreState {
         if grouped.is_empty() {
             return Ok(());
         }
-        for task in &grouped {
-            self.update_group_head((&task.queue, &task.current_state, &task.extras.group))?;
-        }
         let costs_other = before
             .zip(after)
             .is_some_and(|(before, after)| before.costs() != after.costs());
         self.update_offers(|offers, look| {
             for task in &grouped {
-                let lane = (task.queue.clone(), task.current_state.clone());
-                if costs_other {
-                    offers.invalidate_costs(&lane, &task.extras.group);
-                }
-                offers.evaluate(look, &lane, &task.extras.group)?;
+                let lane = (&task.queue, &task.current_state);
+                offers.update_group(look, lane, &task.extras.group, costs_other)?;
             }
             let is_same = before.zip(after).is_some_and(|(before, after)| {
                 before.condition() == after.condition()
@@ -70,9 +64,10 @@ impl StoreState {
 
     /// Moves the heads of groups past tasks that have expired.
     pub(super) fn skip_expired_heads(&mut self) -> Result<()> {
-        while let Some((queue, state, group)) = self.group_heads.expired(self.expired_upto_ns()) {
-            self.update_group_head((&queue, &state, &group))?;
-            self.update_offers(|offers, look| offers.evaluate(look, &(queue, state), &group))?;
+        while let Some(((queue, state), group)) = self.offers.expired_head(self.expired_upto_ns()) {
+            self.update_offers(|offers, look| {
+                offers.update_group(look, (&queue, &state), &group, false)
+            })?;
         }
         Ok(())
     }

@@ -66,12 +66,8 @@ pub fn check(disk: &Checkpoint, report: &ProgressReporter) -> Result<StateSizes>
     })?;
     let whole = check.rows.check(stored.header.state_hash);
     whole.map_err(|why| disk.corruption_error(why))?;
-    if disk
-        .read_all::<schema::Counts>()?
-        .into_iter()
-        .collect::<Counts>()
-        != check.counts
-    {
+    let counts: Counts = disk.rows::<schema::Counts>().collect::<Result<_>>()?;
+    if counts != check.counts {
         return Err(disk.corruption_error("its counts do not match its rows"));
     }
     match INDEX_TABLES

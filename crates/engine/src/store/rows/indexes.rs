@@ -21,7 +21,7 @@ pub use declined::{declined_class, declined_position};
 pub use task_list::TaskList;
 
 /// The order in which the tasks of one queue and state are claimed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClaimOrder {
     /// `!priority`, so that the highest priority comes first. Unlike `-priority`, it never overflows.
     pub inverted_priority: i64,

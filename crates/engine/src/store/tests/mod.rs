@@ -7,6 +7,7 @@ mod expiring;
 mod groups;
 mod harness;
 mod incremental_free;
+mod key_memory;
 mod labels;
 mod layered;
 mod readers;

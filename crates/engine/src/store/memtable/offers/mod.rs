@@ -11,69 +11,56 @@
 //! replicated clock, so a server that restarts builds the same tree.
 //!
 //! Limits without keys are checked at claim time, since one number applies to the whole queue.
+//!
+//! A backlog can have a key per task, so each fact about a key is stored once, in its [`node`]. All indexes hold only
+//! the ids of nodes ([`arena`]).
 
+mod arena;
 mod evaluate;
+mod heads;
+mod node;
 mod review;
+mod tree;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
+use foldhash::HashMap;
 use uuid::Uuid;
 
 use super::claim_wakeups::Lane;
-use super::group_heads::GroupHeads;
 use crate::store::error::Result;
 use crate::store::ledger::controls::UsageScope;
 use crate::store::ledger::keyed_limits::Limit;
-use crate::store::rows::{ClaimOrder, Costs, DEAD, Name, VirtualClock, group_key};
+use crate::store::rows::{ClaimOrder, DEAD, Name, VirtualClock, group_key};
 use crate::store::view::{AdmissibleCount, OversizedHeads, View};
 use crate::store::virtual_time::shared_quota;
+use arena::{Arena, Id, SortedIds};
 pub use evaluate::EvalContext;
+pub use node::Head;
+use node::{Branch, Node, Offer};
+use tree::Tree;
 
 /// The state from which offers are computed.
 pub trait OfferSource: View {
-    /// The first claimable task of each group.
-    fn group_heads(&self) -> &GroupHeads;
+    /// Reads the head of a group from the ready index. Also returns the group's name, sharing memory with its counts.
+    fn read_head(&self, lane: (&Name, &Name), group: &str) -> Result<Option<(&Name, Head)>>;
 }
 
 /// The trees of all queues and states that have groups.
 #[derive(Debug, Default)]
 pub struct Offers {
-    queues: HashMap<Name, HashMap<Name, Tree>>,
-    /// In which queues and states each key has a node.
-    keys: HashMap<Name, BTreeSet<Lane>>,
+    trees: Arena<Tree>,
+    /// The trees by queue and state.
+    lanes: HashMap<Name, HashMap<Name, Id>>,
+    nodes: Arena<Node>,
+    /// All nodes, by key and tree.
+    by_key: SortedIds,
+    /// The nodes whose head expires, by that time.
+    expiring: SortedIds,
     /// The steady times at which nodes regain capacity.
-    timers: BTreeSet<(i64, Lane, Name)>,
-    /// The states and keys that the review of a queue has not re-evaluated yet.
-    unreviewed: HashMap<Name, Vec<(Name, Name)>>,
-}
-
-/// The groups of one queue and state.
-#[derive(Debug, Default)]
-struct Tree {
-    nodes: HashMap<Name, Node>,
-    timers: BTreeSet<(i64, Name)>,
-    /// The heads that cost more than a limit's whole amount, by key.
-    oversized: BTreeMap<Name, Uuid>,
-    /// The oversized and paused heads that can move to a side lane.
-    movable: BTreeMap<Name, Uuid>,
-}
-
-/// A key that has waiting tasks, directly or in its descendants.
-#[derive(Debug, Default)]
-struct Node {
-    /// The best task of each child node that has capacity for it.
-    offers: BTreeMap<Rank, Offer>,
-    /// The rank of this node's offer in its parent.
-    shown: Option<Rank>,
-    /// The total number of admissible tasks in the child nodes.
-    below: AdmissibleCount,
-    /// The number of admissible tasks in this node and its descendants.
-    fitting: AdmissibleCount,
-    /// The number of direct children.
-    children: usize,
-    timer_ns: Option<i64>,
-    /// The costs of the first task with exactly this key, if limits count units.
-    costs: Option<(Uuid, Option<Box<Costs>>)>,
+    timers: BTreeSet<(i64, Id)>,
+    /// The nodes that the review of a queue has not re-evaluated yet. Some may have been removed since.
+    unreviewed: BTreeMap<Name, Vec<Id>>,
 }
 
 /// The sort order of offers. `load` and `turn` are 0 except for the groups of a fair queue.
@@ -85,19 +72,9 @@ pub struct Rank {
     follows_holder: bool,
     inverted_priority: i64,
     /// The group's in-flight tasks divided by its weight; 0 under a shared quota, where only cost counts.
-    load: u64,
+    load: u32,
     turn: u64,
     place: ClaimOrder,
-}
-
-/// A task that a claim may take.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Offer {
-    uuid: Uuid,
-    is_holder: bool,
-    /// A paused task is offered only up to its ordering key, which it blocks.
-    is_paused: bool,
-    costs: Option<Box<Costs>>,
 }
 
 impl Rank {
@@ -132,7 +109,7 @@ impl Rank {
         Ok(Self {
             load: match shared_quota(view, queue) {
                 Some(_) => 0,
-                None => held.in_flight / control.weight(group),
+                None => u32::try_from(held.in_flight / control.weight(group)).unwrap_or(u32::MAX),
             },
             turn: VirtualClock::Group(queue, group).load(view)?.turn,
             ..Self::unweighted(place)
@@ -141,35 +118,23 @@ impl Rank {
 }
 
 impl Offers {
-    fn tree(&self, queue: &str, state: &str) -> Option<&Tree> {
-        self.queues.get(queue)?.get(state)
-    }
-
-    fn tree_mut(&mut self, (queue, state): &Lane) -> Option<&mut Tree> {
-        self.queues.get_mut(queue)?.get_mut(state)
+    /// The best offer among the children of a node or root.
+    fn best_offer(&self, branch: &Branch) -> Option<Offer> {
+        self.nodes[branch.offers.first()?].offer()
     }
 
     /// The first task, across all groups, that limits admit.
     pub fn first(&self, queue: &str, state: &str) -> Option<(Rank, Uuid)> {
-        let root = self.tree(queue, state)?.nodes.get("")?;
-        let (rank, offer) = root.offers.first_key_value()?;
-        Some((*rank, offer.uuid))
+        let offer = self.best_offer(&self.tree(queue, state)?.root)?;
+        Some((offer.rank, offer.uuid))
     }
 
     /// The first task without a group in the lanes of resumed functions.
     pub fn first_ungrouped(&self, queue: &str, state: &str) -> Option<(ClaimOrder, Uuid)> {
-        let from = Rank {
-            is_ungrouped: true,
-            ..Rank::unweighted(ClaimOrder {
-                inverted_priority: i64::MIN,
-                queued_ns: i64::MIN,
-                seq: 0,
-                expires_ns: i64::MIN,
-            })
-        };
-        let root = self.tree(queue, state)?.nodes.get("")?;
-        let (rank, offer) = root.offers.range(from..).next()?;
-        Some((rank.place, offer.uuid))
+        let offers = &self.tree(queue, state)?.root.offers;
+        let from = offers.seek(|id| self.nodes[id].rank().is_some_and(|rank| !rank.is_ungrouped));
+        let offer = self.nodes[offers.iter_from(from).next()?].offer()?;
+        Some((offer.rank.place, offer.uuid))
     }
 
     /// The number of admissible grouped tasks, and the time at which more capacity is released.
@@ -177,26 +142,29 @@ impl Offers {
         let Some(tree) = self.tree(queue, state) else {
             return (AdmissibleCount::default(), None);
         };
-        let root = tree.nodes.get("");
-        let first = tree.timers.first().map(|(at_ns, _)| *at_ns);
         (
-            root.map_or_else(AdmissibleCount::default, |root| root.below),
-            first,
+            tree.root.below,
+            tree.timers.first().map(|(at_ns, _)| *at_ns),
         )
     }
 
     /// The first task at a limit's key, whether or not the key has capacity for it.
     pub fn first_at_key(&self, state: &impl OfferSource, limit: &Limit, key: &str) -> Option<Uuid> {
-        let lanes = self.keys.get(key)?.iter();
-        let lanes = lanes.filter(|lane| limit.covers(&lane.0) && *lane.1 != *DEAD);
-        let lanes = lanes.filter(|lane| !state.controls().is_state_paused(&lane.0, &lane.1));
-        let firsts = lanes.flat_map(|(queue, state_name)| {
-            let own = state.group_heads().get(queue, state_name, key);
-            let own = own.map(|head| (Rank::unweighted(head.place), head.uuid));
-            let tree = self.tree(queue, state_name);
-            let below = tree.and_then(|tree| tree.nodes.get(key)?.offers.first_key_value());
-            let below = below.map(|(rank, offer)| (*rank, offer.uuid));
-            own.into_iter().chain(below)
+        let is_counted = |(queue, state_name): &Lane| {
+            limit.covers(queue)
+                && **state_name != *DEAD
+                && !state.controls().is_state_paused(queue, state_name)
+        };
+        let nodes = self
+            .nodes_of(key)
+            .filter(|id| is_counted(self.lane_of(*id)));
+        let firsts = nodes.map(|id| &self.nodes[id]).flat_map(|node| {
+            let own = node
+                .head()
+                .map(|head| (Rank::unweighted(head.place), head.uuid));
+            let below = node.branch().and_then(|branch| self.best_offer(branch));
+            own.into_iter()
+                .chain(below.map(|offer| (offer.rank, offer.uuid)))
         });
         firsts.min().map(|(_, uuid)| uuid)
     }
@@ -224,26 +192,44 @@ impl Offers {
             .collect()
     }
 
-    /// The offers of all nodes, for comparing trees.
-    pub fn dump(&self) -> BTreeMap<(Lane, Name), impl PartialEq + std::fmt::Debug + use<>> {
-        let mut all = BTreeMap::new();
-        for (queue, trees) in &self.queues {
-            for (state, tree) in trees {
-                for (key, node) in &tree.nodes {
-                    let offers = node
-                        .offers
-                        .iter()
-                        .map(|(rank, offer)| (*rank, offer.clone()));
-                    let offers: Vec<_> = offers.collect();
-                    let place = ((queue.clone(), state.clone()), key.clone());
-                    // `soon` is omitted because it is a forecast: it may be too low from the end of a pause until the
-                    // next evaluation.
-                    let oversized =
-                        [&tree.oversized, &tree.movable].map(|heads| heads.get(key).copied());
-                    all.insert(place, (offers, node.fitting.now, node.timer_ns, oversized));
-                }
-            }
-        }
-        all
+    /// The heads and offers of all nodes, and the contents of their indexes, for comparing trees.
+    pub fn dump(&self) -> impl PartialEq + std::fmt::Debug + use<> {
+        let name = |id: Id| (self.lane_of(id).clone(), self.nodes[id].key.clone());
+        // `soon` is omitted because it is a forecast: it may be too low from the end of a pause until the next
+        // evaluation.
+        let dump_branch = |branch: &Branch| {
+            let offers: Vec<_> = branch.offers.iter().map(name).collect();
+            (branch.children, offers, branch.below.now)
+        };
+        let dump_timers = |timers: &BTreeSet<(i64, Id)>| -> BTreeSet<_> {
+            timers
+                .iter()
+                .map(|(at_ns, id)| (*at_ns, name(*id)))
+                .collect()
+        };
+        let nodes = self.by_key.iter().map(|id| {
+            let node = &self.nodes[id];
+            let (branch, fitting) = (node.branch().map(dump_branch), node.fitting().now);
+            (name(id), (node.head(), node.offer(), branch, fitting))
+        });
+        let trees = self.lanes.values().flat_map(HashMap::values).map(|id| {
+            let tree = &self.trees[*id];
+            let heads = tree.members.iter().filter_map(|id| self.nodes[id].head());
+            let heads = (tree.heads, heads.collect::<Vec<_>>());
+            let stuck = [tree.oversized.clone(), tree.movable.clone()];
+            let dump = (
+                dump_branch(&tree.root),
+                heads,
+                dump_timers(&tree.timers),
+                stuck,
+            );
+            (tree.lane.clone(), dump)
+        });
+        (
+            nodes.collect::<BTreeMap<_, _>>(),
+            trees.collect::<BTreeMap<_, _>>(),
+            self.expiring.iter().map(name).collect::<Vec<_>>(),
+            dump_timers(&self.timers),
+        )
     }
 }

@@ -6,10 +6,11 @@
 
 use std::collections::HashSet;
 
+use super::arena::Id;
 use super::{EvalContext, OfferSource, Offers};
 use crate::store::error::Result;
-use crate::store::reserved::GROUP_REVIEWS;
-use crate::store::rows::{Name, group_key};
+use crate::store::reserved::{GROUP_REVIEWS, SEPARATOR};
+use crate::store::rows::Name;
 
 impl Offers {
     /// Re-evaluates all groups of some queues, now or in the course of their reviews.
@@ -18,15 +19,11 @@ impl Offers {
         look: &mut EvalContext<'_, impl OfferSource>,
         is_affected: impl Fn(&Name) -> bool,
     ) -> Result<()> {
-        let queues = self.queues.keys().filter(|queue| is_affected(queue));
+        let queues = self.lanes.keys().filter(|queue| is_affected(queue));
         for queue in queues.cloned().collect::<Vec<_>>() {
-            let trees = self.queues.get(&queue).into_iter().flatten();
-            let keys = trees.flat_map(|(state, tree)| {
-                tree.nodes
-                    .keys()
-                    .map(move |key| (state.clone(), key.clone()))
-            });
-            self.unreviewed.insert(queue.clone(), keys.collect());
+            let trees = self.lanes.get(&queue).into_iter().flatten();
+            let nodes = trees.flat_map(|(_, tree)| self.trees[*tree].members.iter());
+            self.unreviewed.insert(queue.clone(), nodes.collect());
             if look.state.documents().get(GROUP_REVIEWS, &queue).is_none() {
                 self.continue_review(look, &queue, (0, 0))?;
             }
@@ -34,21 +31,29 @@ impl Offers {
         Ok(())
     }
 
-    /// Re-evaluates some keys of equal depth, and the keys below them, in some queues.
+    /// Re-evaluates some keys, and the keys below them, in some queues.
     pub fn review_keys(
         &mut self,
         look: &mut EvalContext<'_, impl OfferSource>,
         changed: &HashSet<Name>,
         is_affected: impl Fn(&Name) -> bool,
     ) -> Result<()> {
-        let Some(depth) = changed.iter().next().map(|key| group_key::depth(key)) else {
-            return Ok(());
-        };
-        let is_changed =
-            |key: &&Name| group_key::prefix(key, depth).is_some_and(|key| changed.contains(key));
-        let keys: Vec<Name> = self.keys.keys().filter(is_changed).cloned().collect();
-        keys.iter()
-            .try_for_each(|key| self.evaluate_key(look, key, &is_affected))
+        for key in changed {
+            let prefix = match &**key {
+                "" => String::new(),
+                key => format!("{key}{SEPARATOR}"),
+            };
+            let below = self.nodes_from(&prefix);
+            let below = below.take_while(|id| self.nodes[*id].key.starts_with(&prefix));
+            let nodes = self.nodes_of(key).chain(below);
+            let nodes: Vec<Id> = nodes
+                .filter(|id| is_affected(&self.lane_of(*id).0))
+                .collect();
+            nodes
+                .into_iter()
+                .try_for_each(|id| self.evaluate(look, id))?;
+        }
+        Ok(())
     }
 
     /// Re-evaluates a share of the remaining keys, proportional to the decrease of the review's remainder from `before`
@@ -59,15 +64,18 @@ impl Offers {
         queue: &Name,
         (before, after): (u64, u64),
     ) -> Result<()> {
-        let Some(mut keys) = self.unreviewed.remove(queue) else {
+        let Some(mut nodes) = self.unreviewed.remove(queue) else {
             return Ok(());
         };
-        let left = (keys.len() as u64).saturating_mul(after) / before.max(after).max(1);
-        for (state, key) in keys.split_off(left as usize) {
-            self.evaluate(look, &(queue.clone(), state), &key)?;
+        let left = (nodes.len() as u64).saturating_mul(after) / before.max(after).max(1);
+        for id in nodes.split_off(left as usize) {
+            // If another node has the id by now, evaluating it is merely redundant.
+            if self.nodes.get(id).is_some_and(|node| !node.key.is_empty()) {
+                self.evaluate(look, id)?;
+            }
         }
-        if !keys.is_empty() {
-            self.unreviewed.insert(queue.clone(), keys);
+        if !nodes.is_empty() {
+            self.unreviewed.insert(queue.clone(), nodes);
         }
         Ok(())
     }
