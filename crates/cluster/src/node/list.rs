@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::scan::TimeSlice;
 use super::{Node, NodeError};
 use crate::clock;
 use crate::queue::TaskRow;
@@ -15,8 +16,6 @@ const MAX_SCANNED_TASKS: usize = 10_000;
 const MAX_SCANNED_BYTES: usize = 64 << 20;
 /// How long a call keeps scanning while it has no match, since an empty page suggests that there are none.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the caller may examine tasks before other work runs. A concurrent write waits for several such slices.
-const TIME_SLICE: Duration = Duration::from_micros(200);
 
 /// What the caller did with a matching task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,12 +48,9 @@ impl Node {
         let until = clock::monotonic() + SCAN_TIMEOUT;
         loop {
             let piece = self.scan_chunk(search, after, SCAN_CHUNK_TASKS).await?;
-            let mut yield_at = clock::monotonic() + TIME_SLICE;
+            let mut slice = TimeSlice::start();
             for row in &piece.rows {
-                if clock::monotonic() >= yield_at {
-                    tokio::task::yield_now().await;
-                    yield_at = clock::monotonic() + TIME_SLICE;
-                }
+                slice.step().await;
                 match take(row) {
                     RowDecision::Taken => has_found = true,
                     RowDecision::Passed => payload_bytes += row.payload.len(),

@@ -3,12 +3,27 @@
 use std::sync::Arc;
 
 use crate::queue::base::payloads::PayloadBudget;
-use crate::store::rows::{ClaimOrder, Task};
+use crate::store::counts::QueueCounts;
+use crate::store::rows::{ClaimOrder, LaneCount, Name, Task};
 use crate::store::{StoreError, View};
 
 /// The maximum number of priorities that are scanned to determine a queue's waiting time, in addition to the highest of
 /// each state.
 pub(super) const MAX_PRIORITIES: usize = 10;
+
+/// The maximum number of a queue's states that its statistics examine. States are free text, so a queue can have one
+/// for each task.
+pub const MAX_STATES: usize = 1000;
+
+/// The states that a queue's statistics examine: the first [`MAX_STATES`] by name.
+pub fn examined_states(counts: &QueueCounts) -> impl Iterator<Item = (&Name, &LaneCount)> {
+    counts.states.iter().take(MAX_STATES)
+}
+
+/// Whether [`examined_states`] omits some of a queue's states.
+pub fn has_unexamined_states(counts: &QueueCounts) -> bool {
+    counts.states.iter().nth(MAX_STATES).is_some()
+}
 
 /// Visits the first task of each priority in a lane, highest priority first.
 ///
