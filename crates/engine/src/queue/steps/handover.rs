@@ -103,22 +103,29 @@ pub(crate) fn pass_on(
 }
 
 /// Marks the signals that a stage has read but keeps, because a later stage reports only those that it reads itself.
+///
+/// Without a report, only a wait shows that a signal was read: an early signal may be meant for a later stage.
 pub(crate) fn mark_read(
     view: &impl View,
     task: Task,
-    read: &ReadSignals,
+    read: Option<&ReadSignals>,
 ) -> Result<(Task, Vec<Change>), StoreError> {
-    if read.names.is_empty() || task.extras.steps.is_none() || !view.has(version::READ_MARKS) {
+    if read.is_some_and(|read| read.names.is_empty()) || !view.has(version::READ_MARKS) {
+        return Ok((task, Vec::new()));
+    }
+    let mut signals = list_signals(view, &task)?;
+    signals.retain(|signal| match read {
+        _ if signal.details.is_handled => false,
+        Some(read) => read.names.iter().any(|name| **name == *signal.name),
+        None => signal.details.was_awaited,
+    });
+    if signals.is_empty() {
         return Ok((task, Vec::new()));
     }
     let mut editor = StepEditor::new(view, Arc::new(task));
-    for name in &read.names {
-        if let Some(StepRow::Written(mut step)) = editor.get(name)?
-            && matches!(step.source, StepSource::Signal { .. })
-        {
-            step.details.is_handled = true;
-            editor.put(StepRow::Written(step))?;
-        }
+    for mut signal in signals {
+        signal.details.is_handled = true;
+        editor.put(StepRow::Written(signal))?;
     }
     Ok(editor.into_parts())
 }

@@ -141,8 +141,8 @@ fn hand_over(
             .edit(|extras| extras.cancellation.is_handled = false);
     } else if clears_steps {
         (after, changes) = clear::clear(view, after, update.read_signals.as_ref())?;
-    } else if ends_stage && let Some(read) = &update.read_signals {
-        (after, changes) = handover::mark_read(view, after, read)?;
+    } else if ends_stage && (ends_lease || update.read_signals.is_some()) {
+        (after, changes) = handover::mark_read(view, after, update.read_signals.as_ref())?;
     }
 
     let after = Arc::new(after);
