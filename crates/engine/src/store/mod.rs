@@ -46,7 +46,7 @@ pub mod virtual_time;
 pub use change::Change;
 pub use disk_space::{DiskSpace, check_space};
 pub use error::StoreError;
-pub use handle::{ReloadFrom, SpaceEstimate, StagedSnapshot, Staging, Store, StoreGuard};
+pub use handle::{LockStats, ReloadFrom, SpaceEstimate, StagedSnapshot, Staging, Store, StoreGuard};
 pub use incremental_sync::IncrementalSyncFile;
 pub use integrity::{
     damage, read_data_loss_marker, read_divergence_marker, read_log_conflict_marker, scrub, verify,

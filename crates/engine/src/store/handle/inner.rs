@@ -8,11 +8,11 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::pacing::DurationEstimator;
+use super::state_lock::StateLock;
 use crate::store::blobs::directory::BlobDirectory;
 use crate::store::checkpoint::database::Checkpoint;
 use crate::store::checkpoint::frozen::FrozenMemtable;
 use crate::store::error::{Result, StoreError};
-use crate::store::memtable::state::StoreState;
 use crate::store::options::StoreOptions;
 use crate::store::recovery::Paths;
 use crate::store::rows::Header;
@@ -29,7 +29,7 @@ pub struct StoreInner {
     pub snapshots_wanted: AtomicUsize,
     /// Held while the checkpoint is modified.
     pub writer: Mutex<WriterState>,
-    pub state: Mutex<StoreState>,
+    pub state: StateLock,
     /// Whether the state is half applied or behind, and must not be served.
     pub is_suspended: AtomicBool,
     /// The frozen changes that wait for the checkpoint's thread.

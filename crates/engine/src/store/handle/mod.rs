@@ -6,6 +6,7 @@ mod replacement;
 mod snapshots;
 mod space;
 mod staging;
+mod state_lock;
 mod writer;
 
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
 use crate::simulation;
@@ -30,11 +31,13 @@ use crate::store::snapshot::file::{
 };
 use crate::store::view::View;
 use inner::{CheckpointProgress, PROGRESS_SCALE, Signal, WriterState};
+use state_lock::StateLock;
 
 pub(in crate::store) use inner::StoreInner;
 pub use replacement::ReloadFrom;
 pub use space::SpaceEstimate;
 pub use staging::{StagedSnapshot, Staging};
+pub use state_lock::{LockStats, StoreGuard};
 
 /// The store is full when changes use this many times `memtable_bytes`.
 const CAPACITY_FACTOR: usize = 2;
@@ -55,9 +58,6 @@ pub struct Store {
     pub(in crate::store) inner: Arc<StoreInner>,
     _thread: Arc<CheckpointThread>,
 }
-
-/// The locked state, which implements [`View`] and [`crate::store::ViewMut`].
-pub type StoreGuard<'a> = MutexGuard<'a, StoreState>;
 
 impl Store {
     /// Opens the store under a directory, and creates missing files.
@@ -103,7 +103,7 @@ impl Store {
                 published: false,
                 timetable: pacing::DurationEstimator::default(),
             }),
-            state: Mutex::new(state),
+            state: StateLock::new(state),
             is_suspended: AtomicBool::default(),
             job: Mutex::new(None),
             wake: Condvar::new(),
@@ -126,6 +126,21 @@ impl Store {
     /// Locks the state. Release the lock quickly, and call no other method of the store while holding it.
     pub fn lock(&self) -> StoreGuard<'_> {
         self.inner.state.lock()
+    }
+
+    /// The state's cluster version, including every entry whose outcome was reported. Takes no lock.
+    pub fn version(&self) -> u32 {
+        self.inner.state.version()
+    }
+
+    /// The use of the state's lock since the previous call, for tests. Doesn't affect [`Self::lock_metrics`].
+    pub fn take_lock_stats(&self) -> LockStats {
+        self.inner.state.take_stats()
+    }
+
+    /// The acquisitions of the state's lock since the store opened, and its longest hold in the last 10 to 20 seconds.
+    pub fn lock_metrics(&self) -> LockStats {
+        self.inner.state.metrics()
     }
 
     /// False if no call or worker stream waits for a change of the state. Never waits for the lock.
@@ -189,7 +204,7 @@ impl Store {
 
     /// Whether snapshots may refer to payload segments.
     pub fn shares_payloads(&self) -> bool {
-        self.inner.blobs.bytes() > 0 && self.lock().has(crate::version::SHARED_PAYLOADS)
+        self.inner.blobs.bytes() > 0 && crate::version::SHARED_PAYLOADS.is_in(self.version())
     }
 
     /// The directory of the store's files.

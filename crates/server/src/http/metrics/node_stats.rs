@@ -32,6 +32,7 @@ pub fn write(text: &mut MetricsText, node: &Node) {
     write_history(text, node);
     write_space(text, node);
     write_deliveries(text, node);
+    write_state_lock(text, node);
     let log = node.raft().log().stats();
     let store = node.store().metrics();
     text.gauge(
@@ -93,6 +94,20 @@ pub fn write(text: &mut MetricsText, node: &Node) {
         "corndogs_clock_wall_ahead_seconds",
         "Seconds by which the wall clock is ahead of the cluster's time; negative if it is behind",
         node.clock().wall_ahead_ns() as f64 / 1e9,
+    );
+}
+
+fn write_state_lock(text: &mut MetricsText, node: &Node) {
+    let lock = node.store().lock_metrics();
+    text.counter(
+        "corndogs_state_lock_acquisitions_total",
+        "Acquisitions of the state's lock since the node started",
+        lock.acquisitions,
+    );
+    text.gauge(
+        "corndogs_state_lock_longest_hold_seconds",
+        "Longest time for which the state's lock was held in the last 10 to 20 seconds, in seconds",
+        lock.longest_hold.as_secs_f64(),
     );
 }
 
