@@ -1,7 +1,7 @@
 //! Recognizes tasks that wait for a person or for another program, and not for a worker.
 
-use std::cell::OnceCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 
 use super::lane_heads::{self, MAX_PRIORITIES};
 use super::longest_wait;
@@ -13,17 +13,26 @@ use crate::store::{StoreError, View};
 /// The metadata key of a task whose function a person answers.
 const QUESTION: &str = "corndogs.question";
 
+/// The queues and states from which workers have claimed, as far back as the statistics go. The steps of a scan share
+/// them, so that the statistics are read only once.
+#[derive(Clone, Default)]
+pub struct ClaimedLanes(Arc<OnceLock<BTreeMap<Name, BTreeSet<Name>>>>);
+
 /// Examines the queues of one view.
 pub struct IntendedWaits<'a> {
     view: &'a dyn View,
-    /// The queues and states from which workers have claimed, as far back as the statistics go.
-    claimed: OnceCell<BTreeSet<(&'a str, &'a str)>>,
+    claimed: ClaimedLanes,
 }
 
 impl<'a> IntendedWaits<'a> {
     /// Reads nothing until a task may be waiting on purpose.
     pub fn new(view: &'a dyn View) -> Self {
-        let claimed = OnceCell::new();
+        Self::with(view, &ClaimedLanes::default())
+    }
+
+    /// Like [`IntendedWaits::new`], for one step of a scan.
+    pub fn with(view: &'a dyn View, claimed: &ClaimedLanes) -> Self {
+        let claimed = claimed.clone();
         Self { view, claimed }
     }
 
@@ -37,7 +46,8 @@ impl<'a> IntendedWaits<'a> {
 
     /// Whether a worker has ever claimed from a state.
     pub fn is_claimed(&self, queue: &str, state: &str) -> bool {
-        self.claimed().contains(&(queue, state))
+        let states = self.claimed().get(queue);
+        states.is_some_and(|states| states.contains(state))
     }
 
     /// Whether the statistics have tracked every lane. Otherwise, a state with workers may seem to have none.
@@ -51,20 +61,22 @@ impl<'a> IntendedWaits<'a> {
 
     /// The states of a queue from which workers have ever claimed.
     pub fn claimed_states<'s>(&'s self, queue: &'s str) -> impl Iterator<Item = &'s str> {
-        let claimed: &BTreeSet<(&str, &str)> = self.claimed();
-        let lanes = claimed.range((queue, "")..);
-        lanes.map_while(move |(other, state)| (*other == queue).then_some(*state))
+        let states = self.claimed().get(queue).into_iter().flatten();
+        states.map(|state| &**state)
     }
 
-    fn claimed(&self) -> &BTreeSet<(&'a str, &'a str)> {
-        self.claimed.get_or_init(|| {
+    fn claimed(&self) -> &BTreeMap<Name, BTreeSet<Name>> {
+        self.claimed.0.get_or_init(|| {
             let (stats, now_ns) = (self.view.stats(), self.view.header().now.wall_ns);
             let rows = stats.rows_in(stats.window(0, now_ns, now_ns, Some(Resolution::Day)));
-            rows.filter(|(_, lane, cell)| {
-                lane.kind == SubjectKind::Lane && cell.count(Event::Claimed) > 0
-            })
-            .map(|(_, lane, _)| (&*lane.queue, &*lane.state))
-            .collect()
+            let mut claimed: BTreeMap<Name, BTreeSet<Name>> = BTreeMap::new();
+            for (_, lane, cell) in rows {
+                if lane.kind == SubjectKind::Lane && cell.count(Event::Claimed) > 0 {
+                    let states = claimed.entry(lane.queue.clone()).or_default();
+                    states.insert(lane.state.clone());
+                }
+            }
+            claimed
         })
     }
 
