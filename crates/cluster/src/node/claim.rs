@@ -20,7 +20,7 @@ use crate::background::pin_in_place;
 use crate::proto::durable::{self, RequestKey, command::Kind};
 use crate::queue::Outcome;
 use crate::read::claims;
-use crate::store::View;
+use crate::store::{StoreError, View};
 pub use next_claim::NextClaim;
 
 /// The outcome of a claim, and the memory that was reserved for its tasks.
@@ -86,12 +86,12 @@ impl Node {
         })
     }
 
-    fn demand_of(&self, kind: &Kind) -> Demand<'_> {
+    fn demand_of(&self, kind: &Kind, task_bytes: u64) -> Demand<'_> {
         let (max_tasks, max_bytes) = match kind {
             Kind::ClaimTasks(batch) => (batch.max_tasks, batch.max_bytes),
             _ => (1, u64::MAX),
         };
-        self.deliveries.demand(claim_of(kind), max_tasks, max_bytes)
+        self.deliveries.demand(task_bytes, max_tasks, max_bytes)
     }
 
     /// The releases of claims that no worker has received, which a graceful shutdown finishes first.
@@ -113,16 +113,17 @@ impl Node {
         key: Option<durable::RequestKey>,
         call: &ClaimCall,
     ) -> Result<Claimed, NodeError> {
-        if let Some(claim) = claim_of(&kind)
-            && key.is_none()
-            && self.finds_nothing(claim).await?
-        {
+        let task_bytes = match claim_of(&kind) {
+            Some(claim) if key.is_none() => self.find_next_task_bytes(claim).await?,
+            claim => Some(self.deliveries.next_task_bytes(claim)),
+        };
+        let Some(task_bytes) = task_bytes else {
             return Ok(match kind {
                 Kind::ClaimTasks(_) => (Outcome::Tasks(Vec::new()), None),
                 _ => (Outcome::Task(None), None),
             });
-        }
-        let memory = reserve(self.demand_of(&kind), None, &call.waited).await;
+        };
+        let memory = reserve(self.demand_of(&kind, task_bytes), None, &call.waited).await;
         Ok((self.execute_claim(kind, key, call).await?, Some(memory)))
     }
 
@@ -150,10 +151,18 @@ impl Node {
         }
     }
 
-    async fn finds_nothing(&self, claim: &durable::Claim) -> Result<bool, NodeError> {
+    /// The predicted size of a claim's next task, or `None` if a linearizable read shows that it would find none.
+    async fn find_next_task_bytes(&self, claim: &durable::Claim) -> Result<Option<u64>, NodeError> {
         let now = self.clock.now();
-        let nothing = |view: &dyn View| claims::would_find_nothing(view, claim, now);
-        Ok(self.read_local(nothing)? && self.read(nothing).await?)
+        let find = |view: &dyn View| -> Result<Option<u64>, StoreError> {
+            let may_find = !claims::would_find_nothing(view, claim, now)?;
+            Ok(may_find.then(|| claims::next_task_bytes(view, claim).unwrap_or(0)))
+        };
+        let local = self.read_local(find)?;
+        if local.is_some() {
+            return Ok(local);
+        }
+        self.read(find).await
     }
 }
 

@@ -201,7 +201,7 @@ async fn admit(
     let id = greeted.member.id();
     let joining = node.joining.lock().await;
     let ours = node.peers.cluster_id();
-    let version = node.store.lock().header().version;
+    let version = node.version();
     if greeted.known_version < version {
         return Err(rejected(format!(
             "the cluster version is {version}, but node {id} supports only versions up to {}; start it with the same binary as the other nodes",

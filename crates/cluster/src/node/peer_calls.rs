@@ -96,7 +96,7 @@ impl PeerHost for Node {
 impl Node {
     /// The cluster's version.
     pub fn version(&self) -> u32 {
-        self.store.lock().header().version
+        self.store.version()
     }
 
     /// The size of the checkpoint and the log.

@@ -393,8 +393,7 @@ impl Raft {
 
     /// The index of the last entry that this node holds, in its log or in its state.
     pub fn last_stored_index(&self) -> u64 {
-        let applied = self.store.lock().header().position.index;
-        self.log.last_index().max(applied)
+        self.log.last_index().max(self.store.applied_index())
     }
 
     /// The Raft log.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::OptionFuture;
 
-use super::{ClaimCall, Claimed, reserve};
+use super::{ClaimCall, Claimed, claim_of, reserve};
 use crate::node::wait::Ticket;
 use crate::node::{Node, NodeError};
 use crate::proto::durable::{RequestKey, command::Kind};
@@ -102,7 +102,8 @@ impl Node {
             };
             drop(waits);
             self.waits.turns.increment(1);
-            let memory = reserve(self.demand_of(kind), Some(&ticket), waited).await;
+            let task_bytes = self.deliveries.next_task_bytes(claim_of(kind));
+            let memory = reserve(self.demand_of(kind, task_bytes), Some(&ticket), waited).await;
             // Skip the check of the local state, because the task may not have reached this node yet.
             match self
                 .execute_claim(kind.clone(), key(ClaimAttempt::Turn), call)

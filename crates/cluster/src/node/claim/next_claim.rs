@@ -50,13 +50,16 @@ impl Node {
         next: NextClaim<'_>,
     ) -> Option<(durable::Command, Option<DeliveryPermit>)> {
         // The claim would always take the slot that its worker has just freed, and starve other states, queues and nodes.
-        let is_limited =
-            self.read_local(|view| Ok(claims::has_concurrency_limit(view, &next.claim)));
-        let may_claim = matches!(is_limited, Ok(false))
+        let found = self.read_local(|view| {
+            let task_bytes = claims::next_task_bytes(view, &next.claim).unwrap_or(0);
+            Ok((claims::has_concurrency_limit(view, &next.claim), task_bytes))
+        });
+        let (is_limited, task_bytes) = found.unwrap_or((true, 0));
+        let may_claim = !is_limited
             && !self.delays_claims()
             && self.waits.tickets.count_ahead_of(&next.claim) == 0
             && (next.count)();
-        let demand = may_claim.then(|| self.deliveries.demand(Some(&next.claim), 1, u64::MAX));
+        let demand = may_claim.then(|| self.deliveries.demand(task_bytes, 1, u64::MAX));
         let memory = demand.and_then(|demand| demand.pool.try_reserve(demand.bytes));
         let mut claim = durable::Claim {
             needs_previous: true,

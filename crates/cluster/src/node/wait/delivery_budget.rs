@@ -65,18 +65,14 @@ impl DeliveryBudget {
         self.small.waiting() + self.large.waiting()
     }
 
+    /// The demand of a claim whose next task has `task_bytes`.
     pub(in crate::node) fn demand(
         &self,
-        claim: Option<&Claim>,
+        task_bytes: u64,
         max_tasks: u32,
         max_bytes: u64,
     ) -> Demand<'_> {
-        self.predict(
-            self.next_task_bytes(claim),
-            self.max_payload,
-            max_tasks,
-            max_bytes,
-        )
+        self.predict(task_bytes, self.max_payload, max_tasks, max_bytes)
     }
 
     /// Also reduces the claim, since a stream can get its remaining tasks with the next one.
@@ -106,7 +102,7 @@ impl DeliveryBudget {
     }
 
     /// The claim encounters a store error itself.
-    fn next_task_bytes(&self, claim: Option<&Claim>) -> u64 {
+    pub(in crate::node) fn next_task_bytes(&self, claim: Option<&Claim>) -> u64 {
         let read = |claim| claims::next_task_bytes(&*self.store.lock(), claim).ok();
         claim.and_then(read).unwrap_or(0)
     }

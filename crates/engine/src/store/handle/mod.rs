@@ -130,7 +130,17 @@ impl Store {
 
     /// The state's cluster version, including every entry whose outcome was reported. Takes no lock.
     pub fn version(&self) -> u32 {
-        self.inner.state.version()
+        self.inner.state.published.version()
+    }
+
+    /// The index of the last applied entry. Takes no lock.
+    pub fn applied_index(&self) -> u64 {
+        self.inner.state.published.applied_index()
+    }
+
+    /// Whether any queue has an ordering key. Takes no lock.
+    pub fn has_ordered_queues(&self) -> bool {
+        self.inner.state.published.has_ordered_queues()
     }
 
     /// The use of the state's lock since the previous call, for tests. Doesn't affect [`Self::lock_metrics`].
@@ -166,7 +176,7 @@ impl Store {
             // A failing checkpoint makes no progress, so the capacity is not tied to it.
             progress.error.is_none().then_some(progress.written)
         };
-        let state = self.inner.state.lock();
+        let state = &self.inner.state.published;
         let limit = match written {
             Some(written) if state.is_frozen() => {
                 let at_once = self.inner.options.memtable_bytes / 2;
@@ -179,14 +189,14 @@ impl Store {
 
     /// Whether changes have reached their memory limit.
     pub fn is_full(&self) -> bool {
-        self.inner.state.lock().active_bytes() >= self.capacity_bytes()
+        self.inner.state.published.active_bytes() >= self.capacity_bytes()
     }
 
     /// The bytes of changes queued behind the running checkpoint, if log entries are also waiting for it.
     pub fn backpressure_bytes(&self) -> Option<usize> {
         // Entries wait in many short intervals, between which there is capacity.
         let waits = self.inner.is_hurried.load(Ordering::Relaxed) || !self.has_capacity();
-        let state = self.inner.state.lock();
+        let state = &self.inner.state.published;
         (waits && state.is_frozen()).then(|| state.active_bytes())
     }
 
@@ -219,7 +229,10 @@ impl Store {
 
     /// Waits until the next log entry may be applied, so that memory stays bounded.
     pub async fn wait_for_capacity(&self) {
-        if simulation::is_enabled() && self.inner.state.lock().is_frozen() {
+        if !simulation::is_enabled() && self.has_capacity() {
+            return;
+        }
+        if simulation::is_enabled() && self.inner.state.published.is_frozen() {
             // A simulation writes too little to fill the memtable, so it counts as full behind a hung checkpoint.
             simulation::wait_for_disk().await;
         }
@@ -244,7 +257,7 @@ impl Store {
     pub async fn checkpoint_now(&self) -> Result<()> {
         let mut progress = self.inner.progress.subscribe();
         let failures = progress.borrow().failures;
-        let index = self.inner.state.lock().header().position.index;
+        let index = self.applied_index();
         self.inner.awaited_index.fetch_max(index, Ordering::Relaxed);
         loop {
             let (done, failed) = {
@@ -279,7 +292,7 @@ impl Store {
             return Ok(());
         };
         loop {
-            let index = self.inner.state.lock().header().position.index;
+            let index = self.applied_index();
             // After a peer's snapshot, the checkpoint is ahead of the log until the next entry arrives.
             if self.checkpoint_index().max(*durable.borrow_and_update()) >= index {
                 return Ok(());

@@ -1,7 +1,7 @@
-//! The state's lock. It measures its use, and publishes the cluster version, so that reading it needs no lock.
+//! The state's lock. It measures its use, and publishes the few values that every write reads, so that they need no lock.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -63,6 +63,50 @@ impl Meter {
     }
 }
 
+/// Values of the state as of the last release of its lock. A thread that has seen a state, or the outcome of one of its
+/// entries, also sees that state's values or later ones, whether an entry or a snapshot set them.
+#[derive(Debug, Default)]
+pub struct Published {
+    version: AtomicU32,
+    applied_index: AtomicU64,
+    has_ordered_queues: AtomicBool,
+    active_bytes: AtomicUsize,
+    is_frozen: AtomicBool,
+}
+
+impl Published {
+    fn update(&self, state: &StoreState) {
+        let (header, order) = (state.header(), Ordering::Release);
+        self.version.store(header.version, order);
+        self.applied_index.store(header.position.index, order);
+        let has_ordered_queues = state.controls().has_ordered_queues();
+        self.has_ordered_queues.store(has_ordered_queues, order);
+        self.active_bytes.store(state.active_bytes(), order);
+        self.is_frozen.store(state.is_frozen(), order);
+    }
+
+    pub fn version(&self) -> u32 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    pub fn applied_index(&self) -> u64 {
+        self.applied_index.load(Ordering::Acquire)
+    }
+
+    pub fn has_ordered_queues(&self) -> bool {
+        self.has_ordered_queues.load(Ordering::Acquire)
+    }
+
+    /// Read this after [`Self::is_frozen`], or it may be the size of the changes that were just frozen.
+    pub fn active_bytes(&self) -> usize {
+        self.active_bytes.load(Ordering::Acquire)
+    }
+
+    pub fn is_frozen(&self) -> bool {
+        self.is_frozen.load(Ordering::Acquire)
+    }
+}
+
 #[derive(Debug)]
 struct Locked {
     state: StoreState,
@@ -73,14 +117,15 @@ struct Locked {
 #[derive(Debug)]
 pub struct StateLock {
     locked: Mutex<Locked>,
-    version: AtomicU32,
+    pub published: Published,
 }
 
 impl StateLock {
     pub fn new(state: StoreState) -> Self {
-        let meter = Meter::default();
+        let (meter, published) = (Meter::default(), Published::default());
+        published.update(&state);
         Self {
-            version: AtomicU32::new(state.header().version),
+            published,
             locked: Mutex::new(Locked { state, meter }),
         }
     }
@@ -96,14 +141,10 @@ impl StateLock {
     fn guard<'a>(&'a self, locked: MutexGuard<'a, Locked>) -> StoreGuard<'a> {
         StoreGuard {
             locked,
-            version: &self.version,
+            published: &self.published,
+            may_have_changed: false,
             acquired: clock::monotonic(),
         }
-    }
-
-    /// The cluster version when the lock was last released.
-    pub fn version(&self) -> u32 {
-        self.version.load(Ordering::Acquire)
     }
 
     /// The use since the previous call.
@@ -122,7 +163,8 @@ impl StateLock {
 #[must_use = "the lock is released when the guard is dropped"]
 pub struct StoreGuard<'a> {
     locked: MutexGuard<'a, Locked>,
-    version: &'a AtomicU32,
+    published: &'a Published,
+    may_have_changed: bool,
     acquired: Duration,
 }
 
@@ -136,17 +178,16 @@ impl Deref for StoreGuard<'_> {
 
 impl DerefMut for StoreGuard<'_> {
     fn deref_mut(&mut self) -> &mut StoreState {
+        self.may_have_changed = true;
         &mut self.locked.state
     }
 }
 
 impl Drop for StoreGuard<'_> {
-    /// Runs before the lock is released. A thread that has seen a state, or the outcome of one of its entries,
-    /// therefore also sees its version, whether an entry or a snapshot set it.
+    /// Runs before the lock is released.
     fn drop(&mut self) {
-        let version = self.locked.state.header().version;
-        if self.version.load(Ordering::Relaxed) != version {
-            self.version.store(version, Ordering::Release);
+        if self.may_have_changed {
+            self.published.update(&self.locked.state);
         }
         self.locked.meter.record(self.acquired, clock::monotonic());
     }

@@ -159,7 +159,7 @@ impl StoreInner {
 
     /// How full the memtable is: at 1, the next checkpoint is due.
     fn fill_ratio(&self) -> f64 {
-        self.state.lock().active_bytes() as f64 / self.options.memtable_bytes as f64
+        self.state.published.active_bytes() as f64 / self.options.memtable_bytes as f64
     }
 
     /// In a simulation, writes the frozen changes immediately if the log has synced them.

@@ -85,6 +85,8 @@ pub struct Controls {
     pauses: BTreeSet<(i64, Name)>,
     /// The queues with fair scheduling.
     fair: BTreeSet<Name>,
+    /// The queues with an ordering key.
+    ordered: BTreeSet<Name>,
     limits: Limits,
     holds: Holds,
 }
@@ -126,6 +128,11 @@ impl Controls {
     /// The queues with fair scheduling.
     pub fn fair_queues(&self) -> &BTreeSet<Name> {
         &self.fair
+    }
+
+    /// Whether any queue has an ordering key.
+    pub fn has_ordered_queues(&self) -> bool {
+        !self.ordered.is_empty()
     }
 
     /// Whether no queue has settings, and there are no limits.
@@ -351,6 +358,10 @@ impl Controls {
         match self.get(queue).is_some_and(QueueControl::is_fair) {
             true => self.fair.insert(queue.clone()),
             false => self.fair.remove(queue),
+        };
+        match settings.order_by.is_empty() {
+            true => self.ordered.remove(queue),
+            false => self.ordered.insert(queue.clone()),
         };
         self.pauses
             .remove(&(first_pause_end(&before), queue.clone()));

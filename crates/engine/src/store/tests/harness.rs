@@ -352,6 +352,7 @@ impl Log {
     /// Checks the store at its position, applies the rest of the log, and checks the store again.
     pub fn check(&self, store: &Store) {
         let index = store.lock().header().position.index;
+        assert_eq!(store.applied_index(), index);
         if index != self.entries.len() as u64 {
             let state = store.lock();
             self.compare(&*state, &self.model_at(index));

@@ -447,21 +447,29 @@ impl Authorizer {
     ) -> Result<CheckedTasks, Status> {
         let mut seen = CheckedTasks::new();
         let mut has_caught_up = false;
-        for (uuid, attempt, any_of) in tasks {
-            let look = |view: &dyn View| queue_of(view, uuid, attempt);
-            let (mut queue, is_fixed) = self.node.read_local(look).map_err(to_status)?;
-            if !is_fixed && !has_caught_up {
-                queue = self.node.read(look).await.map_err(to_status)?.0;
+        for tasks in tasks.chunks(TASKS_PER_READ) {
+            let look = |view: &dyn View| -> Result<Vec<(Option<String>, bool)>, StoreError> {
+                let find = |&(uuid, attempt, _): &TaskCheck| queue_of(view, uuid, attempt);
+                tasks.iter().map(find).collect()
+            };
+            let mut found = self.node.read_local(look).map_err(to_status)?;
+            if !has_caught_up && found.iter().any(|(_, is_fixed)| !is_fixed) {
+                found = self.node.read(look).await.map_err(to_status)?;
                 has_caught_up = true;
             }
-            if let Some(queue) = &queue {
-                caller.require_role(any_of, RoleScope::Queue(queue))?;
+            for (&(uuid, _, any_of), (queue, _)) in tasks.iter().zip(found) {
+                if let Some(queue) = &queue {
+                    caller.require_role(any_of, RoleScope::Queue(queue))?;
+                }
+                seen.insert(uuid, queue);
             }
-            seen.insert(uuid, queue);
         }
         Ok(seen)
     }
 }
+
+/// How many tasks of a batch are looked up with one acquisition of the state's lock.
+const TASKS_PER_READ: usize = 32;
 
 /// A task, the attempt that the request names or 0, and the roles that the caller needs one of.
 type TaskCheck = (Uuid, i64, &'static [Role]);

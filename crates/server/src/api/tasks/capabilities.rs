@@ -37,6 +37,9 @@ pub struct Capabilities {
 impl Capabilities {
     /// The current capabilities for a worker of these queues.
     pub fn read<'a>(node: &Node, mut queues: impl Iterator<Item = &'a String>) -> Self {
+        if !node.store().has_ordered_queues() {
+            return Self::default();
+        }
         let read = |view: &dyn View| {
             let is_ordered = |queue: &String| {
                 let control = view.controls().get(queue);
