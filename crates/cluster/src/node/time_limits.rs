@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,13 +17,13 @@ use super::{Node, NodeError};
 use crate::proto::durable::{FailOverdue, Filter, command::Kind};
 use crate::queue::rules::time_limit;
 use crate::read::list::{Order, Scope, Search};
-use crate::store::View;
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{Direction, Name};
 
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The minimum pause between scans, for each task that was read. It keeps scans to a small share of the leader's time.
 const PAUSE_NS_PER_TASK: i64 = 50_000;
+const STATES_PER_STEP: usize = 1000;
 
 /// A queue, a state and the time limit in seconds. A changed limit is enforced immediately.
 type Lane = (Name, Name, i64);
@@ -41,24 +42,41 @@ pub(super) async fn enforce(node: Node) {
 }
 
 /// The lanes that have a time limit and tasks in flight, in order.
-fn limited_lanes(view: &dyn View) -> Vec<Lane> {
-    let mut lanes = Vec::new();
-    for (queue, control) in view.controls().iter() {
-        let limit_s = control.settings.time_limit_s;
-        let counts = (limit_s > 0).then(|| view.counts().queue(queue)).flatten();
-        let states = counts.into_iter().flat_map(|counts| counts.states.iter());
-        let busy = states.filter(|(_, count)| count.in_flight > 0);
-        lanes.extend(busy.map(|(state, _)| (queue.clone(), state.clone(), limit_s)));
-    }
-    lanes.sort_unstable();
-    lanes
+async fn limited_lanes(node: &Node) -> Result<Vec<Lane>, NodeError> {
+    let limited: Vec<(Name, i64)> = node.read_local(|view| {
+        let controls = view.controls().iter();
+        let limited = controls.filter(|(_, control)| control.settings.time_limit_s > 0);
+        let limits = limited.map(|(queue, control)| (queue.clone(), control.settings.time_limit_s));
+        Ok(limits.collect())
+    })?;
+    let (mut lanes, mut from) = (Vec::new(), Name::default());
+    let mut queues = limited.as_slice();
+    node.scan(|view| {
+        let Some(((queue, limit_s), later)) = queues.split_first() else {
+            return Ok(Break(()));
+        };
+        let counts = view.counts().queue(queue);
+        let busy_queue = counts.into_iter().filter(|counts| counts.in_flight > 0);
+        let first = std::mem::take(&mut from);
+        let mut states = busy_queue.flat_map(|counts| counts.states.iter_from(&first));
+        let step = states.by_ref().take(STATES_PER_STEP);
+        let busy = step.filter(|(_, count)| count.in_flight > 0);
+        lanes.extend(busy.map(|(state, _)| (queue.clone(), state.clone(), *limit_s)));
+        match states.next() {
+            Some((state, _)) => from = state.clone(),
+            None => queues = later,
+        }
+        Ok(Continue(()))
+    })
+    .await?;
+    Ok(lanes)
 }
 
 async fn scan_due_lanes(
     node: &Node,
     next_scans: &mut BTreeMap<Lane, i64>,
 ) -> Result<(), NodeError> {
-    let lanes = node.read_local(|view| Ok(limited_lanes(view)))?;
+    let lanes = limited_lanes(node).await?;
     let now_ns = node.clock.now().steady_ns;
     next_scans.retain(|lane, at_ns| *at_ns > now_ns && lanes.binary_search(lane).is_ok());
     let mut overdue = Vec::new();

@@ -4,6 +4,7 @@
 mod holds;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::ControlFlow::{Break, Continue};
 
 use super::step_throttle::{MAX_STEP_TASKS, StepThrottle};
 use super::{Envelope, Node, NodeError};
@@ -53,7 +54,7 @@ impl Node {
         timers: &[Timer],
         number: usize,
     ) -> Result<RoundResult, NodeError> {
-        let mut queues = self.due_queues(timers)?;
+        let mut queues = self.due_queues(timers).await?;
         queues.rotate_left(number % queues.len().max(1));
         let mut round = RoundResult::default();
         loop {
@@ -81,11 +82,20 @@ impl Node {
         }
     }
 
-    fn due_queues(&self, timers: &[Timer]) -> Result<VecDeque<Name>, NodeError> {
+    async fn due_queues(&self, timers: &[Timer]) -> Result<VecDeque<Name>, NodeError> {
         let now = self.clock.now();
         let mut queues = BTreeSet::new();
         for timer in timers {
-            queues.extend(self.read_local(|view| view.due_queues(*timer, timer.now_ns(now)))?);
+            let mut after = None;
+            self.scan(|view| {
+                after = view.next_due_queue(*timer, timer.now_ns(now), after.take())?;
+                let Some((_, queue)) = &after else {
+                    return Ok(Break(()));
+                };
+                queues.insert(queue.clone());
+                Ok(Continue(()))
+            })
+            .await?;
         }
         Ok(queues.into_iter().collect())
     }

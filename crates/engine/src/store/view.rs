@@ -15,6 +15,7 @@ use crate::store::ledger::controls::{Controls, UsageScope};
 use crate::store::ledger::counts::Counts;
 use crate::store::ledger::documents::Documents;
 use crate::store::ledger::keyed_limits::Limit;
+use crate::store::ledger::recent_runs::RecentRuns;
 use crate::store::rows::{
     Bucket, BucketKey, ClaimOrder, Deadline, Direction, ExpiringRow, Expiry, Footprint, Header,
     IndexEntry, Label, Link, LinkKey, Name, Position, SubmitOrder, Task, TaskList, Timer,
@@ -118,7 +119,8 @@ pub trait View {
     fn first_ready(&self, queue: &str, state: &str) -> Result<Option<Arc<Task>>>;
 
     /// The first waiting task that a limit counts at a key, whether or not the key has capacity for it. Skips nested
-    /// keys that have no capacity themselves.
+    /// keys that have no capacity themselves. For a limit without keys, it may search only the first
+    /// [`MAX_SEARCHED_LANES`](crate::store::limit_capacity::MAX_SEARCHED_LANES).
     fn first_at_key(&self, limit: &Limit, key: &str) -> Result<Option<Arc<Task>>>;
 
     /// The first task in the lanes of a queue and state, or the next one after a position, ignoring limits.
@@ -184,8 +186,23 @@ pub trait View {
     /// The running timers in a range, with their tasks.
     fn timers(&self, timer: Timer, range: TimerRange<'_>) -> Result<Vec<(Deadline, Uuid)>>;
 
+    /// The queue whose first such timer is due next after that of another queue, if it is due at `until_ns` or earlier.
+    fn next_due_queue(
+        &self,
+        timer: Timer,
+        until_ns: i64,
+        after: Option<(Deadline, Name)>,
+    ) -> Result<Option<(Deadline, Name)>>;
+
     /// The queues that have such a timer due at `until_ns` or earlier, the most overdue first.
-    fn due_queues(&self, timer: Timer, until_ns: i64) -> Result<Vec<Name>>;
+    fn due_queues(&self, timer: Timer, until_ns: i64) -> Result<Vec<Name>> {
+        let (mut queues, mut after) = (Vec::new(), None);
+        while let Some(next) = self.next_due_queue(timer, until_ns, after)? {
+            queues.push(next.1.clone());
+            after = Some(next);
+        }
+        Ok(queues)
+    }
 
     /// The timer of any queue that is due next after `after`, or first.
     fn next_timer(
@@ -242,6 +259,11 @@ pub trait View {
 
     /// The next row in expiry order after `after`, or the first one: its position in that order, its hash and its size.
     fn next_expiry(&self, after: Option<&Expiry>) -> Result<Option<(Expiry, Footprint)>>;
+
+    /// The index of the newest runs, if this view has one. It differs between nodes, so commands must not use it.
+    fn recent_runs(&self) -> Option<&RecentRuns> {
+        None
+    }
 
     /// The link with this key.
     fn link(&self, key: &LinkKey) -> Result<Option<Link>>;

@@ -68,13 +68,20 @@ pub(super) async fn enforce_lifetimes(node: Node) {
 
 async fn delete_obsolete(node: &Node) -> Result<(), NodeError> {
     let mut steps = StepThrottle::background();
-    for namespace in node.read_local(|view| Ok(task_logs::all_namespaces(view)))? {
+    let sizes = node.read_local(|view| Ok(view.ledger().history().logs().clone()))?;
+    let namespaces: Vec<_> = sizes
+        .namespaces()
+        .iter()
+        .map(|(name, _)| name.clone())
+        .collect();
+    for namespace in namespaces {
+        let namespace: &str = &namespace;
         let mut after = Some(String::new());
         while let Some(from) = after.filter(|_| node.is_ready_leader()) {
             let started = clock::monotonic();
             let (now, mut keys) = (node.clock.now(), Vec::new());
             after = node.read_local(|view| {
-                let mut pages = task_logs::scan(view, (&namespace, ""), &from, SCAN_PAGES)?;
+                let mut pages = task_logs::scan(view, (namespace, ""), &from, SCAN_PAGES)?;
                 for page in &pages {
                     if page.is_obsolete(view, now, node.log_retention_s())? {
                         keys.push(page.key.clone());
@@ -86,7 +93,7 @@ async fn delete_obsolete(node: &Node) -> Result<(), NodeError> {
                 let pause = (clock::monotonic() - started) * PAUSE_FACTOR;
                 tokio::time::sleep(pause.min(MAX_PAUSE)).await;
             }
-            delete(node, &mut steps, &namespace, keys).await?;
+            delete(node, &mut steps, namespace, keys).await?;
         }
     }
     Ok(())

@@ -1,6 +1,7 @@
 //! Deletes kept payloads when their retention ends, their tasks leave the archive, or the archive is full.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
 
 use metrics::counter;
@@ -15,6 +16,8 @@ use crate::store::{StoreError, View};
 
 /// Short, because tasks that finish before a new default is replicated lose their payloads.
 const PENDING_INTERVAL: Duration = Duration::from_millis(10);
+/// A check reads a row of each queue that keeps payloads. This pause keeps checks to a small share of the leader's time.
+const PAUSE_PER_QUEUE: Duration = Duration::from_micros(100);
 
 /// Copies the leader's option to the state, so that all nodes keep the same payloads. Runs until the node stops.
 pub(super) async fn replicate_default(node: Node) {
@@ -57,16 +60,21 @@ async fn purge(node: &Node) -> Result<(), NodeError> {
     }
     let mut steps = StepThrottle::foreground(MAX_STEP_TASKS);
     let now_ns = node.clock.now().steady_ns;
-    for row in oldest_rows(node).await?.into_values() {
-        let before_ns = node.read_local(|view| cutoff_ns(view, &row.queue, now_ns))?;
-        if row.since_ns < before_ns {
-            purge_queue(node, &mut steps, &row.queue, before_ns).await?;
-        }
+    let oldest = oldest_rows(node).await?;
+    let pause = PAUSE_PER_QUEUE.saturating_mul(u32::try_from(oldest.len()).unwrap_or(u32::MAX));
+    let due = node.scan_each(oldest.into_values(), |view, row: KeptRow| {
+        let before_ns = cutoff_ns(view, &row.queue, now_ns)?;
+        Ok((row.since_ns < before_ns).then_some((row.queue, before_ns)))
+    });
+    let due: Vec<(Name, i64)> = due.await?.into_iter().flatten().collect();
+    for (queue, before_ns) in due {
+        purge_queue(node, &mut steps, &queue, before_ns).await?;
     }
     for (queue, (before_ns, rows)) in plan_eviction(node).await? {
         purge_queue(node, &mut steps, &queue, before_ns).await?;
         count_evicted(rows);
     }
+    tokio::time::sleep(pause.saturating_sub(INTERVAL)).await;
     Ok(())
 }
 
@@ -97,11 +105,15 @@ fn cutoff_ns(view: &dyn View, queue: &str, now_ns: i64) -> Result<i64, StoreErro
 /// Each queue's oldest row, by age.
 async fn oldest_rows(node: &Node) -> Result<BTreeMap<(i64, Name), KeptRow>, NodeError> {
     let (mut rows, mut queue) = (BTreeMap::new(), Name::default());
-    while let Some(row) = node.read_local(|view| KeptRow::first_after_queue(view, &queue))? {
+    node.scan(|view| {
+        let Some(row) = KeptRow::first_after_queue(view, &queue)? else {
+            return Ok(Break(()));
+        };
         queue = row.queue.clone();
         rows.insert((row.since_ns, queue.clone()), row);
-        tokio::task::coop::consume_budget().await;
-    }
+        Ok(Continue(()))
+    })
+    .await?;
     Ok(rows)
 }
 

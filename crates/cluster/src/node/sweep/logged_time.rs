@@ -11,6 +11,8 @@ const TIME_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_TIME_GAP_WITH_TIMERS_NS: i64 = 10 * NS_PER_S;
 /// Otherwise the time is written at least this often, for retentions, which last days.
 const MAX_TIME_GAP_NS: i64 = 3600 * NS_PER_S;
+/// A more recent time needs no look at the timers, which would visit every queue with an overdue one.
+const MIN_TIME_GAP_NS: i64 = NS_PER_S / 10;
 const NS_PER_S: i64 = 1_000_000_000;
 
 impl Node {
@@ -20,6 +22,9 @@ impl Node {
         let now_ns = self.clock.now().steady_ns;
         self.read_local(|view| {
             let told_ns = view.header().now.steady_ns;
+            if now_ns.saturating_sub(told_ns) < MIN_TIME_GAP_NS {
+                return Ok(false);
+            }
             let (at_ns, seq) = (told_ns, u64::MAX);
             let deadline = view.next_timer(Timer::Timeout, Some(Deadline { at_ns, seq }))?;
             let backoff = view.next_timer(Timer::Backoff, None)?;

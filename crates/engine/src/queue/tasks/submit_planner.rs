@@ -274,8 +274,13 @@ impl<V: View> View for SubmitPlanner<'_, V> {
         self.view.timers(timer, range)
     }
 
-    fn due_queues(&self, timer: Timer, until_ns: i64) -> Result<Vec<Name>> {
-        self.view.due_queues(timer, until_ns)
+    fn next_due_queue(
+        &self,
+        timer: Timer,
+        until_ns: i64,
+        after: Option<(Deadline, Name)>,
+    ) -> Result<Option<(Deadline, Name)>> {
+        self.view.next_due_queue(timer, until_ns, after)
     }
 
     fn find_in_index(&self, entry: IndexEntry<'_>) -> Result<Option<Uuid>> {

@@ -354,13 +354,17 @@ impl View for MemoryStore {
         Ok(timers.take(range.limit).collect())
     }
 
-    fn due_queues(&self, timer: Timer, until_ns: i64) -> Result<Vec<Name>> {
+    fn next_due_queue(
+        &self,
+        timer: Timer,
+        until_ns: i64,
+        after: Option<(Deadline, Name)>,
+    ) -> Result<Option<(Deadline, Name)>> {
         let mut seen = BTreeSet::new();
-        let queues = self.timers_of(timer, until_ns).map(|(_, queue, _)| queue);
-        Ok(queues
-            .filter(|queue| seen.insert(*queue))
-            .cloned()
-            .collect())
+        let timers = self.timers_of(timer, until_ns);
+        let firsts = timers.filter(|(_, queue, _)| seen.insert(*queue));
+        let mut firsts = firsts.map(|(due, queue, _)| (due, queue.clone()));
+        Ok(firsts.find(|first| Some(first) > after.as_ref()))
     }
 
     fn find_in_index(&self, entry: IndexEntry<'_>) -> Result<Option<Uuid>> {

@@ -13,6 +13,7 @@ use crate::store::error::{Result, StoreError};
 use crate::store::layers::KeyRange;
 use crate::store::ledger::Ledger;
 use crate::store::ledger::keyed_limits::Limit;
+use crate::store::ledger::recent_runs::RecentRuns;
 use crate::store::limit_capacity;
 use crate::store::rows::schema::{Live, TableSchema};
 use crate::store::rows::{
@@ -294,8 +295,15 @@ impl View for StoreState {
         self.tables.timers.range(timer, range, self.disk()?)
     }
 
-    fn due_queues(&self, timer: Timer, until_ns: i64) -> Result<Vec<Name>> {
-        self.tables.timers.due_queues(timer, until_ns, self.disk()?)
+    fn next_due_queue(
+        &self,
+        timer: Timer,
+        until_ns: i64,
+        after: Option<(Deadline, Name)>,
+    ) -> Result<Option<(Deadline, Name)>> {
+        let timers = &self.tables.timers;
+        let lane = timers.next_lane(timer, after, until_ns, self.disk()?)?;
+        Ok(lane.map(|(first, _, queue)| (first, queue)))
     }
 
     fn find_in_index(&self, entry: IndexEntry<'_>) -> Result<Option<Uuid>> {
@@ -318,10 +326,9 @@ impl View for StoreState {
             return first.map_or(Ok(None), |uuid| self.live(uuid));
         }
         let mut first: Option<Arc<Task>> = None;
-        for (queue, counts) in self.counts().queues().iter() {
-            let states = counts.states.iter().filter(|(state, _)| ***state != *DEAD);
-            let states = states.filter(|(state, _)| !self.controls().is_state_paused(queue, state));
-            for (state, _) in states.filter(|_| limit.covers(queue)) {
+        let lanes = limit_capacity::lanes(self.counts(), limit);
+        for (queue, state) in lanes.take(limit_capacity::MAX_SEARCHED_LANES) {
+            if **state != *DEAD && !self.controls().is_state_paused(queue, state) {
                 let found = self.first_ready(queue, state)?;
                 first = first
                     .into_iter()
@@ -345,6 +352,10 @@ impl View for StoreState {
 
     fn next_expiry(&self, after: Option<&Expiry>) -> Result<Option<(Expiry, Footprint)>> {
         self.tables.expiries.next(after, self.disk()?)
+    }
+
+    fn recent_runs(&self) -> Option<&RecentRuns> {
+        Some(&self.recent_runs)
     }
 
     fn link(&self, key: &LinkKey) -> Result<Option<Link>> {

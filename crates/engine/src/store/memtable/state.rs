@@ -27,6 +27,7 @@ use crate::store::ledger::counts::Counts;
 use crate::store::ledger::documents::Documents;
 use crate::store::ledger::history_size::HistorySize;
 use crate::store::ledger::queue_sizes::QueueSizes;
+use crate::store::ledger::recent_runs::{RecentRuns, run_of};
 use crate::store::rows::{
     HashedBytes, Header, Name, Record, RowSizes, StoredHeader, Task, Timer, schema,
 };
@@ -46,6 +47,9 @@ pub struct StateSizes {
     pub history: HistorySize,
     pub queues: QueueSizes,
     pub rows: RowSizes,
+    runs: RecentRuns,
+    /// The keys of the runs whose records are blobs, which verification doesn't load.
+    large_runs: Vec<Name>,
 }
 
 impl StateSizes {
@@ -53,6 +57,12 @@ impl StateSizes {
         self.history.add_row(record);
         self.queues.add_row(record);
         self.rows.insert(RowSizes::of(record));
+        if let Record::Expiring(key, row) = record {
+            match row.value.is_empty() && run_of(key).is_some() {
+                true => self.large_runs.push(key.clone()),
+                false => self.runs.insert(key, &row.value),
+            }
+        }
     }
 }
 
@@ -67,6 +77,7 @@ pub struct StoreState {
     /// The group heads that limits admit.
     pub(in crate::store) offers: Offers,
     pub(in crate::store) limit_rows: LimitRowCache,
+    pub(in crate::store) recent_runs: RecentRuns,
     /// Collects wakeups for waiting claims.
     pub(in crate::store) notes: WakeupCollector,
     pub(in crate::store) awaited: Waiters<Name>,
@@ -138,6 +149,7 @@ impl StoreState {
             group_heads: GroupHeads::default(),
             offers: Offers::default(),
             limit_rows: LimitRowCache::default(),
+            recent_runs: sizes.runs,
             notes: WakeupCollector::default(),
             awaited: Waiters::default(),
             ends: Waiters::default(),
@@ -162,6 +174,7 @@ impl StoreState {
             hashes: HashHistory::default(),
             dirty_since: None,
         };
+        state.index_large_runs(&sizes.large_runs);
         state.group_heads = GroupHeads::build(&state.head_source()?)?;
         state.update_offers(Offers::build)?;
         Ok(state)
@@ -336,7 +349,7 @@ impl StoreState {
     fn prune_lookup_hints(&mut self) {
         let counts = self.ledger.counts();
         let timers = &mut self.tables.timers;
-        timers.retain_queues(|queue| counts.queue(queue).is_some());
+        timers.retain_queues(counts.queues().len(), |queue| counts.queue(queue).is_some());
         self.tables.ready.retain_skipped(|queue| {
             let expired = TimerRange {
                 queue: Some(queue),

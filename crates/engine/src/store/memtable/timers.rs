@@ -136,18 +136,8 @@ impl Timers {
         Ok(found)
     }
 
-    /// The queues whose first timer is due at `until_ns` or earlier.
-    pub fn due_queues(&self, timer: Timer, until_ns: i64, disk: &Checkpoint) -> Result<Vec<Name>> {
-        let (mut queues, mut after) = (Vec::new(), None);
-        while let Some((first, _, queue)) = self.next_lane(timer, after, until_ns, disk)? {
-            queues.push(queue.clone());
-            after = Some((first, queue));
-        }
-        Ok(queues)
-    }
-
     /// The lane whose first timer comes next after that of another lane, if it is due by `until_ns`.
-    fn next_lane(
+    pub fn next_lane(
         &self,
         timer: Timer,
         after: Option<(Deadline, Name)>,
@@ -171,10 +161,14 @@ impl Timers {
         Ok(None)
     }
 
-    /// Drops the bounds of queues that no longer exist.
-    pub fn retain_queues(&mut self, exists: impl Fn(&str) -> bool) {
+    /// Drops the bounds of queues that no longer exist, once they are the majority. The work therefore follows the number
+    /// of queues that have disappeared, not that of the `existing` ones.
+    pub fn retain_queues(&mut self, existing: usize, exists: impl Fn(&str) -> bool) {
         for bounds in &mut self.bounds {
             let LowerBounds { by_queue, in_order } = bounds.get_mut();
+            if by_queue.len() <= 2 * existing {
+                continue;
+            }
             by_queue.retain(|queue, _| exists(queue));
             in_order.retain(|(_, queue)| by_queue.contains_key(queue));
         }
