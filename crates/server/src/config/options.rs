@@ -109,7 +109,7 @@ options! {
     "max-results", "BYTES|auto|off", "auto", "Size limit of all stored results, and separately of all records; the oldest results, and the oldest records of the largest namespace, are deleted first. auto: a sixteenth of the smallest node's volume, at most 1GiB", |d, t| parse_size_limit(t).map(|v| d.config.max_results = v);
     "task-log-retention", "DURATION", "7d", "Retention period of task logs, up to 365 days. A shorter one also applies to existing logs", |d, t| parse_nonzero_duration(t).map(|v| d.config.log_retention = v);
     "max-logs", "BYTES|auto|off", "auto", "Size limit of all task logs; the oldest logs of the queue with the most are deleted first. auto: 256MiB, or 1/32 of the smallest node's volume if that is less", |d, t| parse_size_limit(t).map(|v| d.config.max_logs = v);
-    "io-threads", "N|auto", "auto", "Number of threads that serve connections. 0: a single thread does all the work; auto: the number of cores minus two", |d, t| parse_thread_count(t).map(|v| d.config.io_threads = v);
+    "io-threads", "N|auto", "auto", "Number of threads that serve connections. 0: a single thread does all the work; auto: the number of cores minus two, at most 8", |d, t| parse_thread_count(t).map(|v| d.config.io_threads = v);
     "max-payload", "BYTES", "1MiB", "Maximum size of a task's payload", |d, t| parse_size(t).map(|v| d.config.max_payload = v);
     "max-message", "BYTES", "16MiB", "Maximum size of a gRPC message", |d, t| parse_size(t).map(|v| d.config.max_message = v);
     "default-queue" or "DEFAULT_QUEUE", "NAME", "default", "Queue for submissions and claims that do not specify one", |d, t| parse_name(t, 255).map(|v| d.config.default_queue = v);

@@ -89,7 +89,7 @@ pub struct Config {
     pub log_retention: Duration,
     /// The size limit of task logs.
     pub max_logs: SizeLimit,
-    /// Threads that serve connections; `None` is all cores but two.
+    /// Threads that serve connections; `None` derives the number from the cores.
     pub io_threads: Option<usize>,
     /// The maximum size of a task's payload, in bytes.
     pub max_payload: usize,

@@ -15,6 +15,9 @@ use crate::background::{self, BoxedFuture};
 
 /// The cores that a node reserves: one orders and applies commands, and the other writes the log and the checkpoints.
 const RESERVED_CORES: usize = 2;
+/// Serving a call costs about four times as much as applying it, so four threads can keep the node's thread busy. This
+/// allows twice that for TLS and JSON. More would only compete for the state's lock, and each has its own heap.
+const MAX_AUTO_THREADS: usize = 8;
 
 /// The threads on which connections are served.
 #[derive(Clone, Debug, Default)]
@@ -36,14 +39,12 @@ impl ConnectionThreads {
     }
 }
 
-/// Starts the requested number of threads, by default one per spare core. Returns `None` if that number is 0.
+/// Starts the requested number of threads, by default one per spare core up to a maximum. Returns `None` if that number is 0.
 ///
 /// # Errors
 /// If the operating system can't create the threads.
 pub fn start(asked: Option<usize>) -> io::Result<Option<Runtime>> {
-    let spare =
-        || available_parallelism().map_or(0, |cores| cores.get().saturating_sub(RESERVED_CORES));
-    let count = asked.unwrap_or_else(spare);
+    let count = thread_count(asked, available_parallelism().map_or(1, usize::from));
     if count == 0 {
         return Ok(None);
     }
@@ -53,4 +54,25 @@ pub fn start(asked: Option<usize>) -> io::Result<Option<Runtime>> {
         .enable_all()
         .build();
     threads.map(Some)
+}
+
+fn thread_count(asked: Option<usize>, cores: usize) -> usize {
+    asked.unwrap_or(cores.saturating_sub(RESERVED_CORES).min(MAX_AUTO_THREADS))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn automatic_count_is_the_spare_cores_up_to_eight() {
+        let counts = [1, 2, 3, 10, 11, 64].map(|cores| thread_count(None, cores));
+        assert_eq!(counts, [0, 0, 1, 8, 8, 8]);
+    }
+
+    #[test]
+    fn explicit_count_is_not_capped() {
+        assert_eq!(thread_count(Some(32), 2), 32);
+        assert_eq!(thread_count(Some(0), 64), 0);
+    }
 }
