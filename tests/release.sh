@@ -6,6 +6,7 @@
 # With --here, it uses this directory and its builds instead. The default is all parts:
 #   gate              .ci/run
 #   seeds             all tests with a random seed, and longer fault suites; CORNDOGS_SEED repeats a run
+#   threads           the fault suites and jepsen-lite with connection threads on every server, and with none
 #   lowest-versions   the oldest supported Rust, and the Python client's oldest dependencies
 #   macos             checks on Linux that the server and the core tests compile for macOS
 #   redmine           Redmine on the Sidekiq gem, in a Debian 13 of its own
@@ -18,7 +19,7 @@ cd "$(dirname "$0")/.."
 . tests/parts.sh
 
 export CI=true
-all_parts=(gate seeds lowest-versions macos redmine packages compatibility plain-api single-sign-on)
+all_parts=(gate seeds threads lowest-versions macos redmine packages compatibility plain-api single-sign-on)
 
 usage() {
     sed -n '2,/^set/s/^# \{0,1\}//p' tests/release.sh
@@ -35,6 +36,14 @@ seeds() {
     export CORNDOGS_TEST_ORDERS=60 CORNDOGS_TEST_LEADER_KILLS=2
     CORNDOGS_FUZZ_SEED=$CORNDOGS_SEED CORNDOGS_FUZZ_TIMES=50 CORNDOGS_SIMULATION_SEEDS=100 CORNDOGS_JEPSEN_SECONDS=600 \
         CORNDOGS_TEST_SECONDS=600 CORNDOGS_TEST_CELERY_PROGRAMS=200 tests/run.sh --full
+}
+
+# In the gate, each server has only one of the two modes.
+threads() {
+    local count
+    for count in 0 2; do
+        CORNDOGS_TEST_IO_THREADS=$count CORNDOGS_JEPSEN_SECONDS=300 tests/run.sh e2e cluster jepsen-lite applications
+    done
 }
 
 lowest-versions() {

@@ -204,6 +204,7 @@ python_tests() {
 # Real processes, with all faults that this machine supports.
 jepsen_lite() {
     "$target/debug/jepsen-lite" --binary "$CORNDOGS_BIN" --out "$target/jepsen-lite" \
+        ${CORNDOGS_TEST_IO_THREADS:+--io-threads "$CORNDOGS_TEST_IO_THREADS"} \
         --nemesis all --require-coverage --time "${CORNDOGS_JEPSEN_SECONDS:-50}" --seed "${CORNDOGS_SEED:-1}"
 }
 

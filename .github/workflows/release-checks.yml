@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [gate, seeds, lowest-versions, macos, redmine, packages, compatibility, plain-api, single-sign-on]
+        part: [gate, seeds, threads, lowest-versions, macos, redmine, packages, compatibility, plain-api, single-sign-on]
     runs-on: ubuntu-latest
     timeout-minutes: 240
     container:

@@ -44,6 +44,9 @@ struct Options {
     /// Number of nodes in the cluster
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=9))]
     nodes: u64,
+    /// Number of connection threads on every node [default: alternately 2 and 0]
+    #[arg(long)]
+    io_threads: Option<u16>,
     /// Another version of the server, for the nemesis `versions`
     #[arg(long)]
     old_binary: Option<PathBuf>,
@@ -125,6 +128,7 @@ fn run_settings(options: Options) -> Result<RunSettings, RunError> {
         seed: options.seed,
         clients: options.clients,
         nodes: options.nodes,
+        io_threads: options.io_threads,
         binary,
         old_binary: old_binary.transpose()?,
         out: options.out,

@@ -52,6 +52,7 @@ pub async fn run(settings: &RunSettings) -> Result<Report, RunError> {
         binary: &settings.binary,
         old_binary: settings.old_binary.as_deref().filter(|_| mixes),
         nodes: settings.nodes,
+        io_threads: settings.io_threads(),
         gear: nemesis::required_features(&chosen.nemeses),
         out: &settings.out,
     };

@@ -20,10 +20,23 @@ pub struct RunSettings {
     pub clients: u64,
     /// How many nodes the cluster has.
     pub nodes: u64,
+    /// Every node's `--io-threads`; with `None`, the nodes differ.
+    pub io_threads: Option<u16>,
     /// The server's binary.
     pub binary: PathBuf,
     /// Another version of the server, for the nemesis `versions`.
     pub old_binary: Option<PathBuf>,
     /// Where history, report and the nodes' logs go.
     pub out: PathBuf,
+}
+
+impl RunSettings {
+    /// The `--io-threads` of the nodes with even ids, and of those with odd ids.
+    pub fn io_threads(&self) -> [u16; 2] {
+        match self.io_threads {
+            Some(count) => [count; 2],
+            None if self.seed.is_multiple_of(2) => [2, 0],
+            None => [0, 2],
+        }
+    }
 }

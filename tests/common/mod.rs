@@ -11,6 +11,7 @@ pub mod corruption;
 mod failure;
 pub mod history;
 pub mod hung_disk;
+mod io_threads;
 pub mod large_values;
 mod log_purge;
 mod random;
@@ -80,6 +81,8 @@ pub struct ServerSetup {
     wrapper: Vec<String>,
     args: Vec<String>,
     env: Vec<(String, String)>,
+    /// Applies unless the test gives `--io-threads`.
+    io_threads: Option<u64>,
 }
 
 impl ServerSetup {
@@ -91,6 +94,7 @@ impl ServerSetup {
             wrapper: Vec::new(),
             args: Vec::new(),
             env: Vec::new(),
+            io_threads: io_threads::of_single_server(),
         }
     }
 
@@ -135,6 +139,9 @@ impl ServerSetup {
         command
             .env_clear()
             .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        if let Some(count) = self.io_threads {
+            command.env("CORNDOGS_IO_THREADS", count.to_string());
+        }
         command.envs(self.env.iter().cloned());
         command.stdin(Stdio::null()).stdout(Stdio::null());
         command

@@ -60,6 +60,8 @@ pub struct ClusterOptions<'a> {
     pub old_binary: Option<&'a Path>,
     /// The number of nodes.
     pub nodes: u64,
+    /// The `--io-threads` of the nodes with even ids, and of those with odd ids.
+    pub io_threads: [u16; 2],
     /// What the nodes get besides their process.
     pub gear: FaultFeatures,
     /// Where the nodes' logs go.
@@ -79,6 +81,7 @@ pub struct Cluster {
     links: Option<Links>,
     ports: PortAllocator,
     gear: FaultFeatures,
+    io_threads: [u16; 2],
     out: PathBuf,
     home: RunDir,
 }
@@ -96,6 +99,7 @@ impl Cluster {
             links: setup.gear.links.then(Links::default),
             ports: PortAllocator::new(),
             gear: setup.gear,
+            io_threads: setup.io_threads,
             out: setup.out.to_owned(),
             home: RunDir::create()?,
         };
@@ -155,6 +159,7 @@ impl Cluster {
             address,
             peer,
             members,
+            io_threads: self.io_threads[(id % 2) as usize],
             data: self.home.path().join(name).join("data"),
             log,
             links: self.links.clone(),

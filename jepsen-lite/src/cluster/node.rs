@@ -31,6 +31,7 @@ pub struct Node {
     pub address: SocketAddr,
     pub(super) peer: SocketAddr,
     pub(super) members: BTreeMap<u64, SocketAddr>,
+    pub(super) io_threads: u16,
     pub(super) data: PathBuf,
     pub(super) log: PathBuf,
     pub(super) links: Option<Links>,
@@ -84,6 +85,7 @@ impl Node {
         command.args(["--snapshot-every", "500", "--timeout-sweep", "200ms"]);
         // The checkers need every archived task, and an explicit retention overrides the archive's default size limit.
         command.args(["--archive-retention", "7d"]);
+        command.args(["--io-threads", &self.io_threads.to_string()]);
         command.args(["--log-level", log_level]);
         command.arg("--data-dir").arg(&self.data);
         // The caller's environment must not configure the servers under test.

@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tonic::transport::Endpoint;
 
-use super::super::{ServerSetup, TEST_TIMEOUT, http_get, now_ns, wait_until};
+use super::super::{ServerSetup, TEST_TIMEOUT, http_get, io_threads, now_ns, wait_until};
 
 /// How long one node may take to report its status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,6 +57,7 @@ impl Node {
         let home = tempfile::tempdir().unwrap();
         let mut setup = setup.clone();
         setup.data_dir = home.path().join("data");
+        setup.io_threads = Some(io_threads::of_node(id));
         Self {
             id,
             grpc: free_port(),

@@ -12,6 +12,7 @@ import threading
 import time
 import urllib.error
 import urllib.request
+import zlib
 from pathlib import Path
 
 import pytest
@@ -59,6 +60,15 @@ def environment(**variables):
     ours = ("CORNDOGS_", "DEFAULT_QUEUE", "DEFAULT_STARTING_STATE", "DEFAULT_TIMEOUT", "LOGLEVEL")
     kept = {name: value for name, value in os.environ.items() if not name.startswith(ours)}
     return {**kept, **variables}
+
+
+def io_threads(node=None):
+    """The variable that selects a server's threading mode, by the rules of tests/common/io_threads.rs."""
+    count = os.environ.get("CORNDOGS_TEST_IO_THREADS")
+    if not count and node is not None:
+        test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")[0]
+        count = str((zlib.crc32(test.encode()) + int(os.environ.get("CORNDOGS_SEED") or 1) + node) % 2 * 2)
+    return {"CORNDOGS_IO_THREADS": count} if count else {}
 
 
 def is_ready(process, http_port):
@@ -126,7 +136,7 @@ class Server:
         command = [BINARY, "run", "--data-dir", str(self.home / "data")]
         command += ["--listen", f"127.0.0.1:{self.port}", "--http-listen", f"127.0.0.1:{self.http_port}"]
         with open(self.home / "stderr", "w", encoding="utf-8") as stderr:
-            return subprocess.Popen([*command, *options], stderr=stderr, env=environment(**self.variables))
+            return subprocess.Popen([*command, *options], stderr=stderr, env=environment(**io_threads() | self.variables))
 
     def stderr(self):
         return (self.home / "stderr").read_text(encoding="utf-8")
@@ -179,8 +189,9 @@ class Cluster:
 
     def start(self, node):
         """Starts a node."""
+        variables = environment(**io_threads(node) | self.variables)
         with open(self.home / f"stderr{node}", "a", encoding="utf-8") as stderr:
-            self.processes[node] = subprocess.Popen(self.command(node), stderr=stderr, env=environment(**self.variables))
+            self.processes[node] = subprocess.Popen(self.command(node), stderr=stderr, env=variables)
 
     def kill(self, node):
         """kill -9."""
