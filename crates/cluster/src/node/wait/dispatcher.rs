@@ -145,6 +145,9 @@ impl Dispatcher {
         for queue in &news.queues {
             current.lines.mark_queue_due(queue);
         }
+        for limit in &news.limits {
+            current.lines.mark_limit_due(&limit.kept.queues);
+        }
         if news.everywhere {
             current.lines.mark_all_due();
         }
@@ -230,7 +233,7 @@ impl TermState {
         for queue in self.lines.take_changed_queues() {
             let states = rivals::awaited_states(view, &self.lines, &queue);
             if self.rivals.set(&queue, &states) {
-                self.lines.mark_queue_due(&queue);
+                self.lines.mark_backlog_due(&queue);
                 for wake in self.wakes.values() {
                     wake(announcement(&queue, &states));
                 }

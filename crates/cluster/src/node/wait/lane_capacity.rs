@@ -14,6 +14,8 @@ use crate::store::{StoreError, View, limit_capacity};
 pub struct LaneCapacity {
     /// The claimable tasks in the lane.
     pub tasks: u64,
+    /// Whether the lane has no task that more capacity could admit.
+    pub is_empty: bool,
     /// How many claims the queue still allows, over all its lanes; none if it has no limit.
     pub claims: Option<u64>,
     /// The limits that this queue shares with others: each limit's number, and how many claims it allows across all its
@@ -30,6 +32,12 @@ impl LaneCapacity {
         now: Now,
         paced: &mut BTreeMap<Name, i64>,
     ) -> Self {
+        if view.claimable(queue, state) == 0 {
+            return Self {
+                is_empty: true,
+                ..Self::default()
+            };
+        }
         // On a store error, wake one claim, which then encounters the error itself.
         let met_by_claim = |_| Claimable {
             tasks: 1,
@@ -54,6 +62,7 @@ impl LaneCapacity {
         };
         Self {
             tasks: room.tasks,
+            is_empty: false,
             claims: room.claims,
             shared,
         }

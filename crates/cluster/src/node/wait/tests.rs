@@ -18,6 +18,7 @@ const NODES: u64 = 3;
 fn tasks(tasks: u64) -> LaneCapacity {
     LaneCapacity {
         tasks,
+        is_empty: tasks == 0,
         ..LaneCapacity::default()
     }
 }
@@ -42,6 +43,10 @@ enum Step {
     /// A claim that doesn't wait takes a task.
     Take(u8),
     Pass(u64),
+    /// A limit on all queues is used up.
+    Block,
+    /// That limit is released, which is reported for all queues, for named ones, or for each queue.
+    Release(u8),
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -58,6 +63,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         3 => line.clone().prop_map(Step::Propose),
         2 => line.prop_map(Step::Take),
         5 => (0u64..1500).prop_map(Step::Pass),
+        2 => Just(Step::Block),
+        4 => (0u8..3).prop_map(Step::Release),
     ];
     prop::collection::vec(step, 1..200)
 }
@@ -78,6 +85,7 @@ struct Model {
     claims: Vec<Claim>,
     tasks: BTreeMap<u8, u64>,
     silent: BTreeSet<u64>,
+    is_blocked: bool,
     now: Duration,
 }
 
@@ -105,7 +113,8 @@ impl Model {
     fn issue_wakeups(&mut self) -> Vec<Wakeup> {
         let mut turns = Vec::new();
         for line in 0..3 {
-            while self.tasks(line) > self.pending_wakeups(line)
+            while !self.is_blocked
+                && self.tasks(line) > self.pending_wakeups(line)
                 && let Some(turn) = self.wake_first(line)
             {
                 turns.push(turn);
@@ -171,6 +180,8 @@ impl Harness {
                 self.model.wake_first(number)
             ),
             Step::Take(number) => self.take(number),
+            Step::Block => self.model.is_blocked = true,
+            Step::Release(way) => self.release(way),
             Step::Pass(ms) => {
                 self.model.now += Duration::from_millis(ms);
                 self.model.expire_wakeups();
@@ -243,16 +254,29 @@ impl Harness {
         }
     }
 
+    fn release(&mut self, way: u8) {
+        self.model.is_blocked = false;
+        let queues = [0, 1, 2].map(|number| lane(number).0);
+        match way {
+            0 => self.lines.mark_limit_due(&[]),
+            1 => self.lines.mark_limit_due(&queues.map(|it| it.to_string())),
+            _ => queues.iter().for_each(|it| self.lines.mark_queue_due(it)),
+        }
+    }
+
     fn take(&mut self, number: u8) {
         let tasks = self.model.tasks.entry(number).or_default();
         *tasks = tasks.saturating_sub(1);
     }
 
     fn check(&mut self) {
-        let counts = self.model.tasks.clone();
+        let (counts, is_blocked) = (self.model.tasks.clone(), self.model.is_blocked);
         let claimable = |at: &Lane| {
             let number = (0..3).find(|number| lane(*number) == *at).unwrap();
-            tasks(counts.get(&number).copied().unwrap_or(0))
+            LaneCapacity {
+                claims: is_blocked.then_some(0),
+                ..tasks(counts.get(&number).copied().unwrap_or(0))
+            }
         };
         let now = self.model.now;
         assert_eq!(
@@ -266,7 +290,7 @@ impl Harness {
         for number in 0..3 {
             let (out, tasks) = (self.model.pending_wakeups(number), self.model.tasks(number));
             // No wake-up is lost.
-            assert!(out >= tasks || self.model.first(number).is_none());
+            assert!(is_blocked || out >= tasks || self.model.first(number).is_none());
         }
     }
 }
@@ -371,7 +395,7 @@ fn a_queue_s_limit_counts_over_its_lines() {
         move |line: &Lane| LaneCapacity {
             tasks: 9,
             claims: (&*line.0 == "q").then_some(claims),
-            shared: Vec::new(),
+            ..LaneCapacity::default()
         }
     };
     let at = Duration::from_millis;
@@ -404,6 +428,7 @@ fn queues_that_share_a_limit_share_its_turns() {
     let room = |left| {
         move |_: &Lane| LaneCapacity {
             tasks: if left == 0 { 0 } else { 9 },
+            is_empty: false,
             claims: Some(left),
             shared: vec![(7, left)],
         }
@@ -417,6 +442,53 @@ fn queues_that_share_a_limit_share_its_turns() {
     // The second claim has consumed the unit.
     lines.leave(1, session, 2);
     assert_eq!(lines.issue_wakeups(at(3), room(0)), []);
-    lines.mark_all_due();
+    lines.mark_limit_due(&[]);
     assert_eq!(tickets(&lines.issue_wakeups(at(4), room(1))), [3]);
+}
+
+/// Issues the due wakeups while only `busy` has tasks, which a limit blocks. Returns the lanes that were checked.
+fn checked_lanes(lines: &mut WaitLists, busy: &Lane) -> Vec<Lane> {
+    let mut checked = Vec::new();
+    lines.take_changed_queues();
+    lines.issue_wakeups(Duration::ZERO, |lane| {
+        checked.push(lane.clone());
+        LaneCapacity {
+            claims: Some(0),
+            ..tasks(u64::from(lane == busy))
+        }
+    });
+    checked
+}
+
+#[test]
+fn released_capacity_checks_only_lanes_with_tasks() {
+    let mut lines = WaitLists::default();
+    let session = lines.begin_session(1);
+    let busy: Lane = ("q".into(), "busy".into());
+    let mut lanes = vec![busy.clone()];
+    for number in 0..1000 {
+        lanes.push((format!("idle {number}").into(), "busy".into()));
+        lanes.push(("q".into(), format!("idle {number}").into()));
+    }
+    for (ticket, lane) in (0..).zip(&lanes) {
+        lines.enter(1, session, ticket, 0, [lane.clone()].into());
+    }
+    assert_eq!(checked_lanes(&mut lines, &busy).len(), lanes.len());
+
+    let only_busy = [busy.clone()];
+    lines.mark_limit_due(&[]);
+    assert_eq!(lines.take_changed_queues().len(), 1);
+    assert_eq!(checked_lanes(&mut lines, &busy), only_busy);
+    lines.mark_limit_due(&["idle 1".to_owned(), "q".to_owned()]);
+    assert_eq!(checked_lanes(&mut lines, &busy), only_busy);
+    lines.mark_queue_due(&busy.0);
+    assert_eq!(checked_lanes(&mut lines, &busy), only_busy);
+    // The end of a wakeup also releases capacity.
+    assert!(lines.issue_early_wakeup(&busy, Duration::ZERO).is_some());
+    lines.enter(1, session, 0, 0, [busy.clone()].into());
+    assert_eq!(checked_lanes(&mut lines, &busy), only_busy);
+
+    // After a repair, tasks may have arrived anywhere.
+    lines.mark_all_due();
+    assert_eq!(checked_lanes(&mut lines, &busy).len(), lanes.len());
 }

@@ -8,6 +8,9 @@
 //! current state, not on past events, so no wakeup is lost. A list is checked whenever the rule may have become true
 //! for it. Queues that share a limit also share its wakeups, so one released unit wakes one claim. A lane that must
 //! yield to another stage counts as empty (`rivals`). This module uses no clock and no IO.
+//!
+//! A lane that was found empty is not checked again when capacity is released. That loses no wakeup, because the store
+//! reports every task that becomes claimable.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -36,8 +39,12 @@ pub struct WaitLists {
     nodes: BTreeMap<u64, NodeClaims>,
     /// The lanes to check, because a wakeup may be due there.
     due: BTreeSet<Lane>,
-    /// The queues whose lists have lost a claim or a wakeup.
-    shrunk: BTreeSet<Name>,
+    /// The states in `lines` that had tasks at their last check, by queue. No set is empty.
+    backlogged: BTreeMap<Name, BTreeSet<Name>>,
+    /// The number of pending wakeups of each queue that has any.
+    queue_turns: HashMap<Name, u64>,
+    /// The queues whose rivals may have changed, in addition to those in `due`.
+    changed: BTreeSet<Name>,
     /// The limits that several queues share, by number, while wakeups are pending for their tasks.
     shared: HashMap<u64, SharedLimit>,
     last_session: u64,
@@ -150,17 +157,42 @@ impl WaitLists {
     pub fn mark_lane_due(&mut self, lane: Lane) {
         if self.lines.contains_key(&lane) {
             self.due.insert(lane);
+        } else {
+            self.mark_rivals_due(&lane.0);
         }
     }
 
-    /// Marks a queue's lanes for checking, because the queue may now allow more claims.
+    /// Marks a queue's lanes for checking, because its settings or its remaining capacity have changed.
     pub fn mark_queue_due(&mut self, queue: &Name) {
-        let lanes = self.lists_of_queue(queue).map(|(lane, _)| lane.clone());
-        let lanes: Vec<Lane> = lanes.collect();
-        self.due.extend(lanes);
+        self.mark_rivals_due(queue);
+        self.mark_backlog_due(queue);
     }
 
-    /// Marks all lanes for checking, because any queue may now allow more claims.
+    fn mark_rivals_due(&mut self, queue: &Name) {
+        if self.lists_of_queue(queue).next().is_some() {
+            self.changed.insert(queue.clone());
+        }
+    }
+
+    /// Marks a queue's lanes for checking, if they have tasks.
+    pub fn mark_backlog_due(&mut self, queue: &str) {
+        if let Some(backlog) = self.backlogged.get_key_value(queue) {
+            self.due.extend(lanes_in(backlog));
+        }
+    }
+
+    /// Marks the lanes with tasks for checking, because a limit on these queues may now allow more claims. A limit that
+    /// names no queue covers all.
+    pub fn mark_limit_due(&mut self, queues: &[String]) {
+        if queues.is_empty() {
+            self.due.extend(self.backlogged.iter().flat_map(lanes_in));
+        }
+        for queue in queues {
+            self.mark_backlog_due(queue);
+        }
+    }
+
+    /// Marks all lanes for checking, including those that were found empty.
     pub fn mark_all_due(&mut self) {
         self.due.extend(self.lines.keys().cloned());
     }
@@ -211,23 +243,46 @@ impl WaitLists {
 
     /// Whether a wakeup may be due.
     pub fn is_due(&self) -> bool {
-        !self.due.is_empty() || !self.shrunk.is_empty()
+        !self.due.is_empty() || !self.changed.is_empty()
     }
 
     /// The queues whose awaited states may have changed since the last call.
     pub fn take_changed_queues(&mut self) -> BTreeSet<Name> {
-        let mut queues = std::mem::take(&mut self.shrunk);
+        let mut queues = std::mem::take(&mut self.changed);
         queues.extend(self.due.iter().map(|(queue, _)| queue.clone()));
         queues
     }
 
     /// The states of a queue that have a pending wakeup, or a claim that can get one.
     pub fn awaited_states<'a>(&'a self, queue: &'a Name) -> impl Iterator<Item = &'a Name> {
-        let is_served = |waiting: &WaitList| {
-            waiting.turns > 0 || waiting.places.keys().any(|node| self.is_responsive(*node))
-        };
         let lists = self.lists_of_queue(queue);
-        lists.filter_map(move |(lane, waiting)| is_served(waiting).then_some(&lane.1))
+        lists.filter_map(move |(lane, waiting)| self.is_served(waiting).then_some(&lane.1))
+    }
+
+    /// Those of the [`Self::awaited_states`] that may have tasks.
+    pub fn backlogged_states(&self, queue: &Name) -> BTreeSet<Name> {
+        let due = self.due.range((queue.clone(), Name::default())..);
+        let due = due.take_while(|lane| lane.0 == *queue).cloned();
+        let backlog = self.backlogged.get_key_value(queue).into_iter();
+        let lanes = backlog.flat_map(lanes_in).chain(due);
+        let served = lanes.filter(|lane| self.lines.get(lane).is_some_and(|it| self.is_served(it)));
+        served.map(|(_, state)| state).collect()
+    }
+
+    fn is_served(&self, waiting: &WaitList) -> bool {
+        waiting.turns > 0 || waiting.places.keys().any(|node| self.is_responsive(*node))
+    }
+
+    fn set_backlogged(&mut self, (queue, state): &Lane, has_tasks: bool) {
+        if has_tasks {
+            let states = self.backlogged.entry(queue.clone()).or_default();
+            states.insert(state.clone());
+        } else if let Some(states) = self.backlogged.get_mut(queue) {
+            states.remove(state);
+            if states.is_empty() {
+                self.backlogged.remove(queue);
+            }
+        }
     }
 
     fn is_responsive(&self, node: u64) -> bool {
@@ -247,6 +302,7 @@ impl WaitLists {
                 continue;
             }
             let room = room(&lane);
+            self.set_backlogged(&lane, !room.is_empty);
             while let Some(turn) = self.next_wakeup(&lane, &room) {
                 if self.defer_for_shared_limit(&lane, &room) {
                     break;
@@ -277,13 +333,10 @@ impl WaitLists {
         if room.tasks <= waiting.turns {
             return None;
         }
-        if let Some(claims) = room.claims {
-            let turns = self
-                .lists_of_queue(&lane.0)
-                .map(|(_, waiting)| waiting.turns);
-            if claims <= turns.sum() {
-                return None;
-            }
+        if let Some(claims) = room.claims
+            && claims <= self.queue_turns.get(&lane.0).copied().unwrap_or(0)
+        {
+            return None;
         }
         let firsts = waiting.places.iter().filter_map(|(node, places)| {
             let (since_ns, ticket) = places.first()?;
@@ -309,7 +362,10 @@ impl WaitLists {
     }
 
     fn record_wakeup(&mut self, turn: Wakeup, lane: Lane, room: &LaneCapacity, now: Duration) {
+        // The list was dropped if this was its only claim.
+        self.set_backlogged(&lane, true);
         self.lines.entry(lane.clone()).or_default().turns += 1;
+        *self.queue_turns.entry(lane.0.clone()).or_default() += 1;
         if let Some(node) = self.nodes.get_mut(&turn.node) {
             let limits: Vec<u64> = room.shared.iter().map(|(limit, _)| *limit).collect();
             for limit in &limits {
@@ -388,16 +444,21 @@ impl WaitLists {
         if let Some(waiting) = self.lines.get_mut(&lane) {
             waiting.turns = waiting.turns.saturating_sub(1);
         }
+        match self.queue_turns.get_mut(&lane.0) {
+            Some(turns) if *turns > 1 => *turns -= 1,
+            _ => _ = self.queue_turns.remove(&lane.0),
+        }
         self.drop_if_unused(&lane);
         // This wakeup may have blocked other wait lists of the queue.
-        self.mark_queue_due(&lane.0);
+        self.mark_backlog_due(&lane.0);
     }
 
     fn drop_if_unused(&mut self, lane: &Lane) {
-        self.shrunk.insert(lane.0.clone());
+        self.changed.insert(lane.0.clone());
         let unused = |waiting: &WaitList| waiting.places.is_empty() && waiting.turns == 0;
         if self.lines.get(lane).is_some_and(unused) {
             self.lines.remove(lane);
+            self.set_backlogged(lane, false);
         }
     }
 
@@ -412,4 +473,10 @@ impl WaitLists {
         }
         self.nodes.remove(&node);
     }
+}
+
+fn lanes_in<'a>((queue, states): (&'a Name, &'a BTreeSet<Name>)) -> impl Iterator<Item = Lane> {
+    states
+        .iter()
+        .map(move |state| (queue.clone(), state.clone()))
 }

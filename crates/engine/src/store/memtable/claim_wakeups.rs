@@ -1,6 +1,7 @@
 //! Wakes up waiting claims when a task may have become available.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use crate::store::ledger::keyed_limits::Limit;
 use crate::store::rows::Name;
@@ -15,14 +16,19 @@ pub struct ClaimWakeups {
     pub lanes: BTreeSet<Lane>,
     /// The queues that may now admit more claims.
     pub queues: BTreeSet<Name>,
-    /// Whether all queues may now admit more claims.
+    /// The limits whose queues may now admit more claims.
+    pub limits: Vec<Arc<Limit>>,
+    /// Whether any lane may have got tasks that were not reported.
     pub everywhere: bool,
 }
 
 impl ClaimWakeups {
     /// Whether there are no wakeups.
     pub fn is_empty(&self) -> bool {
-        self.lanes.is_empty() && self.queues.is_empty() && !self.everywhere
+        self.lanes.is_empty()
+            && self.queues.is_empty()
+            && self.limits.is_empty()
+            && !self.everywhere
     }
 }
 
@@ -58,13 +64,10 @@ impl WakeupCollector {
     }
 
     /// Records that all queues of a limit may admit more claims.
-    pub fn wake_limit_queues(&mut self, limit: &Limit) {
-        if !self.is_watched {
-            return;
-        }
-        self.noted.everywhere |= limit.kept.queues.is_empty();
-        for queue in &limit.kept.queues {
-            self.wake_queue(&queue.as_str().into());
+    pub fn wake_limit_queues(&mut self, limit: &Arc<Limit>) {
+        let limits = &mut self.noted.limits;
+        if self.is_watched && !limits.iter().any(|noted| Arc::ptr_eq(noted, limit)) {
+            limits.push(limit.clone());
         }
     }
 
