@@ -1,7 +1,7 @@
 //! Finds the limits that block a queue, meaning those that its first task waits for. Used to explain why a queue is
 //! late, and for metrics.
 //!
-//! Finding them costs a few lookups, regardless of how many tasks and keys are waiting.
+//! Finding them costs a few lookups for each given state, regardless of how many tasks and keys are waiting.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::now::Now;
 use crate::store::controls::UsageScope;
 use crate::store::keyed_limits::Limit;
-use crate::store::rows::{DEAD, Name, Task, group_key};
+use crate::store::rows::{DEAD, Name, Status, Task, group_key};
 use crate::store::{StoreError, View, limit_capacity};
 
 /// With more groups than this in a queue, the tasks that a limit blocks are estimated.
@@ -36,11 +36,16 @@ pub struct BlockingLimit {
 }
 
 /// Returns the limits that have no capacity for a queue's first waiting task. The list is empty if the task waits for
-/// another reason.
+/// another reason. `states` are those in which its tasks wait.
 ///
 /// # Errors
 /// If the view can't be read.
-pub fn for_queue(view: &dyn View, queue: &str, now: Now) -> Result<Vec<BlockingLimit>, StoreError> {
+pub fn for_queue(
+    view: &dyn View,
+    queue: &str,
+    states: &[Name],
+    now: Now,
+) -> Result<Vec<BlockingLimit>, StoreError> {
     let controls = view.controls();
     let is_paused = controls
         .get(queue)
@@ -51,7 +56,7 @@ pub fn for_queue(view: &dyn View, queue: &str, now: Now) -> Result<Vec<BlockingL
     if is_paused || controls.limits().for_queue(queue).next().is_none() {
         return Ok(found);
     }
-    for state in live_states(view, queue) {
+    for state in unpaused(view, queue, states) {
         let Some(first) = first_waiting(view, queue, state)? else {
             continue;
         };
@@ -89,13 +94,18 @@ pub fn for_queue(view: &dyn View, queue: &str, now: Now) -> Result<Vec<BlockingL
     Ok(found)
 }
 
-/// Whether limits or ordering leave no task of a queue for a claim.
+/// Whether limits or ordering leave no task in these states of a queue for a claim.
 ///
 /// # Errors
 /// If the view can't be read.
-pub fn blocks_all_tasks(view: &dyn View, queue: &Name, now: Now) -> Result<bool, StoreError> {
+pub fn blocks_all_tasks(
+    view: &dyn View,
+    queue: &Name,
+    states: &[Name],
+    now: Now,
+) -> Result<bool, StoreError> {
     let now_ns = now.at_least(view.header().now).steady_ns;
-    for state in live_states(view, queue) {
+    for state in unpaused(view, queue, states) {
         if let Some(task) = view.first_ready(queue, state)?
             && limit_capacity::at_key(view, (queue, state), "", task.costs(), now_ns)?
                 .is_available()
@@ -109,9 +119,13 @@ pub fn blocks_all_tasks(view: &dyn View, queue: &Name, now: Now) -> Result<bool,
 /// The number of a queue's waiting tasks to which the limit applies with its key.
 pub fn count_blocked(view: &dyn View, queue: &str, blocking: &BlockingLimit) -> u64 {
     let BlockingLimit { limit, key, .. } = blocking;
-    let waiting: u64 = live_states(view, queue)
-        .map(|state| view.claimable(queue, state))
-        .sum();
+    let counts = view.counts().queue(queue);
+    let control = view.controls().get(queue).into_iter();
+    let paused = control.flat_map(|control| control.settings.paused_states.keys());
+    let paused = paused.filter(|state| *state != DEAD);
+    let paused: u64 = paused.map(|state| view.claimable(queue, state)).sum();
+    let waiting = counts.map_or(0, |counts| counts.with_status(Status::Waiting));
+    let waiting = waiting.saturating_sub(paused);
     if limit.depth() == 0 {
         return waiting;
     }
@@ -136,12 +150,13 @@ pub fn count_blocked(view: &dyn View, queue: &str, blocking: &BlockingLimit) -> 
     }
 }
 
-fn live_states<'a>(view: &'a dyn View, queue: &'a str) -> impl Iterator<Item = &'a str> {
-    let counts = view.counts().queue(queue).into_iter();
-    let states = counts.flat_map(|counts| counts.states.iter());
-    states
-        .map(|(state, _)| &**state)
-        .filter(move |state| *state != DEAD && !view.controls().is_state_paused(queue, state))
+fn unpaused<'a>(
+    view: &'a dyn View,
+    queue: &'a str,
+    states: &'a [Name],
+) -> impl Iterator<Item = &'a str> {
+    let states = states.iter().map(|state| &**state);
+    states.filter(move |state| !view.controls().is_state_paused(queue, state))
 }
 
 fn first_waiting(

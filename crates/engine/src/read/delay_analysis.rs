@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::queue::base::interned_names;
 use crate::store::View;
-use crate::store::rows::Name;
-use crate::store::stats::{Histogram, Resolution, SlotKey, StatsCell, SubjectKind, Window};
+use crate::store::stats::{Histogram, Resolution, SlotKey, StatsCell, Window};
 
 /// Processing counts as slower if it takes this many times as long as before.
 pub(super) const SLOWDOWN_FACTOR: u64 = 3;
@@ -37,24 +36,16 @@ pub struct Slowdown {
     pub now_us: u64,
 }
 
-/// Analyzes several queues together, given the time since which each one's next task has waited.
-pub fn analyze(
-    view: &dyn View,
-    window: Window,
-    queues: &BTreeMap<Name, i64>,
-) -> BTreeMap<Name, DelayAnalysis> {
+/// Analyzes a queue, given the time since which its next task has waited.
+pub fn analyze(view: &dyn View, window: Window, queue: &str, since_ns: i64) -> DelayAnalysis {
     let (dead, now_ns) = (interned_names::dead(), view.header().now.wall_ns);
     let rows = |window| {
-        view.stats().rows_in(window).filter(|(_, subject, _)| {
-            subject.kind == SubjectKind::Lane
-                && subject.state != dead
-                && queues.contains_key(&subject.queue)
-        })
+        let rows = view.stats().lane_rows(window, queue).into_iter();
+        rows.filter(|(_, subject, _)| subject.state != dead)
     };
-    let mut worked: BTreeMap<&Name, BTreeMap<SlotKey, Histogram>> = BTreeMap::new();
-    for (slot, subject, cell) in rows(window) {
-        let slots = worked.entry(&subject.queue).or_default();
-        slots.entry(slot).or_default().merge(cell.work_times());
+    let mut worked: BTreeMap<SlotKey, Histogram> = BTreeMap::new();
+    for (slot, _, cell) in rows(window) {
+        worked.entry(slot).or_default().merge(cell.work_times());
     }
     let minutes = view
         .stats()
@@ -62,24 +53,18 @@ pub fn analyze(
     let hours = view
         .stats()
         .window(0, minutes.begin_ns(), now_ns, Some(Resolution::Hour));
-    let mut waits: BTreeMap<&Name, Vec<_>> = BTreeMap::new();
-    for (slot, subject, cell) in rows(hours).chain(rows(minutes)) {
+    let mut waits = Vec::new();
+    for (slot, _, cell) in rows(hours).chain(rows(minutes)) {
         let end_ns = match slot.resolution {
             Resolution::Minute => slot.end_ns().min(now_ns),
             _ => slot.end_ns().min(minutes.begin_ns()),
         };
-        if let Some(wait) = long_wait(slot, cell, end_ns) {
-            waits.entry(&subject.queue).or_default().push(wait);
-        }
+        waits.extend(long_wait(slot, cell, end_ns));
     }
-    let late = queues.iter().map(|(queue, since_ns)| {
-        let analysis = DelayAnalysis {
-            began_ns: start_of_delay(*since_ns, waits.get(queue).map_or(&[], Vec::as_slice)),
-            slower: worked.get(queue).and_then(detect_slowdown),
-        };
-        (queue.clone(), analysis)
-    });
-    late.collect()
+    DelayAnalysis {
+        began_ns: start_of_delay(since_ns, &waits),
+        slower: detect_slowdown(&worked),
+    }
 }
 
 /// The start and end of a slot's longest wait, if that made its queue late.

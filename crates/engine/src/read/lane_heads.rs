@@ -1,23 +1,50 @@
 //! Finds the first tasks in a queue's lanes. Their age indicates the queue's health.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use crate::queue::base::payloads::PayloadBudget;
 use crate::store::counts::QueueCounts;
-use crate::store::rows::{ClaimOrder, LaneCount, Name, Task};
+use crate::store::rows::{ClaimOrder, DEAD, LaneCount, Name, Task, is_custom_state};
 use crate::store::{StoreError, View};
 
 /// The maximum number of priorities that are scanned to determine a queue's waiting time, in addition to the highest of
 /// each state.
 pub(super) const MAX_PRIORITIES: usize = 10;
 
-/// The maximum number of a queue's states that its statistics examine. States are free text, so a queue can have one
-/// for each task.
+/// The statistics of a queue with more states than this are coarse. States are free text, so a queue can have one for
+/// each task.
 pub const MAX_STATES: usize = 1000;
+/// About how many states of such a queue are examined.
+pub(super) const SAMPLED_STATES: usize = 100;
 
-/// The states that a queue's statistics examine: the first [`MAX_STATES`] by name.
+/// The states that a read examines under the lock. Beyond [`MAX_STATES`], these are the default states and the first
+/// others by name.
 pub fn examined_states(counts: &QueueCounts) -> impl Iterator<Item = (&Name, &LaneCount)> {
-    counts.states.iter().take(MAX_STATES)
+    let is_coarse = has_unexamined_states(counts);
+    let defaults = ["submitted", "submitted-working", DEAD].into_iter();
+    let defaults = defaults.filter_map(move |state| counts.states.get(state).filter(|_| is_coarse));
+    let others = counts.states.iter();
+    let others = others.filter(move |(state, _)| !is_coarse || is_custom_state(state));
+    defaults.chain(others.take(if is_coarse {
+        SAMPLED_STATES
+    } else {
+        MAX_STATES
+    }))
+}
+
+/// Like [`examined_states`], but prefers the states with the most waiting tasks. This compares all states, so call it on
+/// a copy of the counts, without the lock.
+pub(super) fn largest_states(counts: &QueueCounts) -> Vec<&Name> {
+    let mut states: Vec<_> = counts.states.iter().collect();
+    if states.len() > MAX_STATES {
+        states.select_nth_unstable_by_key(SAMPLED_STATES, |(state, count)| {
+            (is_custom_state(state), Reverse(count.claimable()), *state)
+        });
+        states.truncate(SAMPLED_STATES);
+        states.sort_unstable_by_key(|(state, _)| *state);
+    }
+    states.into_iter().map(|(state, _)| state).collect()
 }
 
 /// Whether [`examined_states`] omits some of a queue's states.

@@ -1,5 +1,6 @@
 //! Queries for the usage of limits and the tasks that wait for them.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -7,13 +8,11 @@ use uuid::Uuid;
 use crate::now::Now;
 use crate::queue::limits::consumption::applicable_limits;
 use crate::store::controls::UsageScope;
+use crate::store::counts::Counts;
 use crate::store::keyed_limits::Limit;
-use crate::store::limit_capacity::{self, INDEFINITELY};
-use crate::store::rows::{DEAD, ExpiringKey, Name, Task};
+use crate::store::limit_capacity::{self, INDEFINITELY, MAX_SEARCHED_LANES};
+use crate::store::rows::{DEAD, ExpiringKey, Name, Status, Task, group_key};
 use crate::store::{OversizedHeads, StoreError, View};
-
-/// The maximum number of queues that are searched for an oversized task of one key.
-const MAX_SEARCHED_QUEUES: usize = 100;
 
 /// One key's usage of a limit, and the tasks that wait for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +49,17 @@ pub fn key_usage(
     key: &str,
     now: Now,
 ) -> Result<LimitUsage, StoreError> {
+    let first = view.first_at_key(limit, key)?;
+    usage_with_first(view, limit, key, first.as_deref(), now)
+}
+
+fn usage_with_first(
+    view: &dyn View,
+    limit: &Arc<Limit>,
+    key: &str,
+    first: Option<&Task>,
+    now: Now,
+) -> Result<LimitUsage, StoreError> {
     let now = now.at_least(view.header().now);
     let now_ns = now.steady_ns;
     let kept = limit_capacity::load_key_state(view, limit, key)?;
@@ -59,7 +69,7 @@ pub fn key_usage(
     };
     let mut smoothed_ns = None;
     let pause = limit_capacity::active_pause(limit, &kept, now_ns);
-    let first = match view.first_at_key(limit, key)? {
+    let first = match first {
         None => None,
         Some(task) => {
             let room = limit_capacity::of_limit(view, limit, key, task.costs(), now_ns)?;
@@ -108,52 +118,102 @@ fn find_oversized(
         return Ok(None);
     }
     let counts = view.counts();
-    let queues: Vec<&str> = match (limit.kept.queues.as_slice(), key) {
-        ([], "") => counts.queues().iter().map(|(queue, _)| &**queue).collect(),
-        ([], _) => counts
-            .groups()
-            .queues()
-            .map(|(queue, _)| &**queue)
-            .take(MAX_SEARCHED_QUEUES)
+    let lanes: Vec<(&Name, &Name)> = match limit.kept.queues.is_empty() && !key.is_empty() {
+        true => {
+            let queues = counts.groups().queues();
+            let queues = queues.filter_map(|(queue, _)| counts.queues().get(queue));
+            let lanes = queues.flat_map(|(queue, counts)| {
+                let states = counts.states.iter();
+                states.map(move |(state, _)| (queue, state))
+            });
+            lanes.take(MAX_SEARCHED_LANES).collect()
+        }
+        false => limit_capacity::lanes(counts, limit)
+            .take(MAX_SEARCHED_LANES)
             .collect(),
-        (named, _) => named.iter().map(String::as_str).collect(),
     };
     let exceeds = |task: &Arc<Task>| {
         task.costs()
             .is_some_and(|costs| limit_capacity::exceeds_amount(limit, key, costs))
     };
-    for queue in queues {
-        let states = counts
-            .queue(queue)
-            .into_iter()
-            .flat_map(|queue| queue.states.iter());
-        for (state, _) in states.filter(|(state, _)| ***state != *DEAD) {
-            let heads = view.oversized_heads(queue, state, OversizedHeads::Under(key))?;
-            if let Some(task) = heads.into_iter().find(exceeds) {
-                return Ok(Some((task.uuid, limit.cost_of(task.costs()))));
-            }
+    for (queue, state) in lanes.into_iter().filter(|(_, state)| ***state != *DEAD) {
+        let heads = view.oversized_heads(queue, state, OversizedHeads::Under(key))?;
+        if let Some(task) = heads.into_iter().find(exceeds) {
+            return Ok(Some((task.uuid, limit.cost_of(task.costs()))));
         }
     }
     Ok(None)
 }
 
-/// Returns the units of a limit without a key that a queue's in-flight tasks have reserved, and the number of waiting
-/// tasks.
-pub fn queue_usage(view: &dyn View, limit: &Limit, queue: &str) -> (u64, u64) {
-    let counts = view.counts();
-    let units = counts.units(queue);
-    let of_unit = units.filter(|(unit, ..)| *unit == limit.kept.unit);
-    let reserved = match limit.kept.unit.as_str() {
-        "" if limit.charges_on_claim() => 0,
-        "" => counts.in_flight(queue),
-        _ => of_unit.map(|(_, _, count)| count.in_flight).sum(),
+/// Returns the `most` queues that use a limit without keys most, each with its reserved units and its number of waiting
+/// tasks. This compares all queues, so call it on a copy of the counts, without the lock.
+pub fn busiest_queues(counts: &Counts, limit: &Limit, most: usize) -> Vec<(Name, u64, u64)> {
+    let queues = limit_capacity::limit_queues(counts, limit).map(|(queue, own)| {
+        let reserved: u64 = match limit.kept.unit.as_str() {
+            "" if limit.charges_on_claim() => 0,
+            "" => own.in_flight,
+            unit => {
+                let units = counts.units(queue).filter(|(other, ..)| *other == unit);
+                units.map(|(_, _, count)| count.in_flight).sum()
+            }
+        };
+        (Reverse((reserved, own.with_status(Status::Waiting))), queue)
+    });
+    let mut queues: Vec<_> = queues.filter(|(usage, _)| usage.0 != (0, 0)).collect();
+    if queues.len() > most {
+        queues.select_nth_unstable(most);
+        queues.truncate(most);
+    }
+    queues.sort_unstable();
+    let queues = queues.into_iter();
+    queues
+        .map(|(Reverse((reserved, waiting)), queue)| (queue.clone(), reserved, waiting))
+        .collect()
+}
+
+/// Returns a key's reserved units and its number of waiting tasks.
+pub fn live_usage(view: &dyn View, limit: &Limit, key: &str) -> (u64, u64) {
+    let usage = view.ledger().usage();
+    let sum = usage.get(&UsageScope::Limit(limit.kept.number), key);
+    let reserved = if limit.charges_on_claim() {
+        0
+    } else {
+        sum.reserved
     };
-    let states = counts
-        .queue(queue)
-        .into_iter()
-        .flat_map(|queue| queue.states.iter());
-    let waiting = states.filter(|(state, _)| ***state != *DEAD);
-    (reserved, waiting.map(|(_, lane)| lane.claimable()).sum())
+    (reserved, sum.waiting)
+}
+
+/// Visits a limit's keys in up to `most` groups of a queue, after a given group. Returns the queue and group at which to
+/// continue. Unlike [`active_keys`], this can be resumed, but it may visit a key repeatedly.
+pub fn visit_keys(
+    view: &dyn View,
+    limit: &Limit,
+    (queue, after): &(Name, Name),
+    most: usize,
+    mut visit: impl FnMut(&str),
+) -> Option<(Name, Name)> {
+    let (counts, mut last) = (view.counts(), None);
+    if let Some(groups) = counts.groups().queue(queue).filter(|_| limit.covers(queue)) {
+        for (group, _) in groups.iter_after(after).take(most) {
+            if let Some(key) = group_key::prefix(group, limit.depth()) {
+                visit(key);
+            }
+            last = Some(group);
+        }
+    }
+    if let Some(last) = last {
+        return Some((queue.clone(), last.clone()));
+    }
+    let is_later = |name: &&str| **name > **queue;
+    let next = match limit.kept.queues.as_slice() {
+        [] => counts
+            .queues()
+            .iter_from(queue)
+            .map(|(name, _)| &**name)
+            .find(is_later),
+        named => named.iter().map(String::as_str).filter(is_later).min(),
+    };
+    Some((next?.into(), Name::default()))
 }
 
 /// Returns the keys of a limit that have in-flight or waiting tasks, in no particular order, each with its reserved
@@ -236,7 +296,13 @@ pub fn blocking_task(
     };
     for (limit, key) in applicable_limits(view, task).filter(|(limit, _)| limit.is_enforced()) {
         if let Some(limit) = limits.get(&limit.name) {
-            let mut taken = key_usage(view, limit, key, now)?;
+            let first = view.first_at_key(limit, key)?;
+            // If the search ended early without a result, the task itself shows whether there is capacity.
+            let mut lanes = limit_capacity::lanes(view.counts(), limit);
+            let is_partial =
+                first.is_none() && limit.depth() == 0 && lanes.nth(MAX_SEARCHED_LANES).is_some();
+            let first = first.as_deref().or(is_partial.then_some(task));
+            let mut taken = usage_with_first(view, limit, key, first, now)?;
             let exceeds = |task: &&Task| {
                 task.costs()
                     .is_some_and(|costs| limit_capacity::exceeds_amount(limit, key, costs))

@@ -7,8 +7,7 @@
 
 use std::sync::Arc;
 
-use super::lane_heads::{self, MAX_PRIORITIES};
-use crate::queue::base::interned_names;
+use super::lane_heads;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::store::rows::{ClaimOrder, Task};
 use crate::store::{StoreError, View};
@@ -16,23 +15,8 @@ use crate::store::{StoreError, View};
 /// The tasks of a lane that are read in order, after the first of each priority.
 const MAX_SCANNED: usize = 100;
 
-/// When the longest wait in a queue began, in nanoseconds since 1970, or `None` if no task is claimable.
-/// Dead tasks are ignored.
-///
-/// # Errors
-/// If the view can't be read.
-pub fn of_queue(view: &(impl View + ?Sized), queue: &str) -> Result<Option<i64>, StoreError> {
-    let counts = view.counts().queue(queue);
-    let states = counts.into_iter().flat_map(|counts| counts.states.iter());
-    let (mut since_ns, mut looks) = (None, MAX_PRIORITIES);
-    for (state, _) in states.filter(|(state, _)| **state != interned_names::dead()) {
-        let found = of_lane(view, (queue, state), &mut looks, |_| true)?;
-        since_ns = since_ns.into_iter().chain(found).min();
-    }
-    Ok(since_ns)
-}
-
-/// Like [`of_queue`], for the tasks of one state that satisfy `counts`. Each further priority decrements `looks`.
+/// When the longest wait among a lane's tasks that satisfy `counts` began, in nanoseconds since 1970, or `None` if none is
+/// claimable. Each further priority decrements `looks`.
 pub(super) fn of_lane(
     view: &(impl View + ?Sized),
     (queue, state): (&str, &str),
@@ -134,7 +118,8 @@ mod tests {
             };
             store.record(Change::Submit(Arc::new(task))).unwrap();
         }
-        of_queue(&store, &crate::testing::task(0).queue).unwrap()
+        let task = crate::testing::task(0);
+        of_lane(&store, (&task.queue, &task.current_state), &mut 0, |_| true).unwrap()
     }
 
     #[test]

@@ -1,21 +1,23 @@
 //! The overview: totals over all queues, and the most important queues.
 //!
 //! There may be very many queues. [`OverviewSnapshot::last_hour`] therefore makes a cheap copy of the data it needs,
-//! the queues are selected from that copy, and only the selected ones are read again for details.
+//! the queues are selected from that copy, and only the selected ones are read again for details, one
+//! state or one queue at a time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::ControlFlow;
 
 use super::attention::{self, Activity, AttentionFlags, TaskCounts};
 use super::delay_analysis::{self, DelayAnalysis, LATE_AFTER_NS};
+use super::intended_waits::IntendedWaits;
 use super::lane_heads;
 use super::longest_wait;
 use super::queue_stats::{EventTotals, oldest_submit_time};
 use crate::proto::durable::{QueueSettings, RateLimit};
-use crate::queue::base::interned_names;
 use crate::queue::limits::rate_limit;
-use crate::store::counts::{BlockedCounts, Queues};
+use crate::store::counts::{BlockedCounts, QueueCounts, Queues};
 use crate::store::queue_sizes::{QueueSizes, SizeSummary, StoredBytes};
-use crate::store::rows::{Name, is_custom_state, is_reply_queue};
+use crate::store::rows::{DEAD, Name, is_custom_state, is_reply_queue};
 use crate::store::stats::{Resolution, SubjectKind, Window};
 use crate::store::{StoreError, View};
 
@@ -79,6 +81,7 @@ pub struct Overview {
 }
 
 /// A queue in the overview.
+#[derive(Default)]
 pub struct QueueSummary {
     /// Its name.
     pub name: Name,
@@ -94,9 +97,9 @@ pub struct QueueSummary {
     pub oldest_submit_ns: Option<i64>,
     /// When its longest current wait began, in nanoseconds since 1970.
     pub waiting_since_ns: Option<i64>,
-    /// Whether the search for that task reached its limit.
+    /// Whether the search for that task reached its limit of priorities or states.
     pub may_be_older: bool,
-    /// The states in which its tasks wait.
+    /// The examined states in which its tasks wait.
     pub waiting_states: Vec<Name>,
     /// Its settings.
     pub settings: Option<QueueSettings>,
@@ -104,9 +107,72 @@ pub struct QueueSummary {
     pub rate_limit: Option<RateLimit>,
     /// If its tasks have waited for a minute or longer: when they started waiting, and the analysis of the delay.
     pub late: Option<(i64, DelayAnalysis)>,
+    /// The states that [`Overview::read_next_state`] has yet to read.
+    unread_states: VecDeque<Name>,
+    /// The further priorities that the searches for the oldest task and for the longest wait may still read.
+    looks: (usize, usize),
 }
 
 impl QueueSummary {
+    fn add_states(&mut self, counts: &QueueCounts) {
+        let states = lane_heads::largest_states(counts).into_iter();
+        self.unread_states = states.filter(|state| ***state != *DEAD).cloned().collect();
+        self.looks = (lane_heads::MAX_PRIORITIES, lane_heads::MAX_PRIORITIES);
+        self.may_be_older = lane_heads::has_unexamined_states(counts);
+        let mut states = counts.states.iter();
+        self.activity.has_custom_states |= states.any(|(state, _)| is_custom_state(state));
+    }
+
+    /// Also examines states from which workers have claimed, if it has too many to examine all. Otherwise, larger states
+    /// without workers would displace a late stage, and resolve its incident. Its states must not have been read yet.
+    pub fn add_claimed_states(&mut self, intended: &IntendedWaits) {
+        if !self.may_be_older {
+            return;
+        }
+        let claimed = intended.claimed_states(&self.name);
+        for state in claimed.take(lane_heads::SAMPLED_STATES).map(Name::from) {
+            if *state != *DEAD && !self.unread_states.contains(&state) {
+                self.unread_states.push_back(state);
+            }
+        }
+    }
+
+    fn read_state(&mut self, view: &dyn View, state: Name) -> Result<(), StoreError> {
+        let oldest = oldest_submit_time(view, &self.name, &state, &mut self.looks.0)?;
+        let Some((submit_ns, is_exact)) = oldest else {
+            return Ok(());
+        };
+        self.oldest_submit_ns = self.oldest_submit_ns.into_iter().chain([submit_ns]).min();
+        self.may_be_older |= !is_exact;
+        let lane = (&*self.name, &*state);
+        let since_ns = longest_wait::of_lane(view, lane, &mut self.looks.1, |_| true)?;
+        self.waiting_since_ns = self.waiting_since_ns.into_iter().chain(since_ns).min();
+        self.waiting_states.push(state);
+        Ok(())
+    }
+
+    /// Adds its settings and, if it is late, the analysis of the delay. Otherwise, drops the attention reasons that apply
+    /// only while tasks have waited for long. Its states must have been read.
+    pub fn read_details(&mut self, view: &dyn View, now_ns: i64) {
+        let control = view.controls().get(&self.name);
+        self.rate_limit = rate_limit::of(view, &self.name);
+        let settings = control.map(|control| control.settings.clone());
+        self.settings = settings.or_else(|| self.rate_limit.map(|_| QueueSettings::default()));
+        let late_ns = self
+            .waiting_since_ns
+            .filter(|at_ns| now_ns.saturating_sub(*at_ns) >= self.late_after_ns());
+        let Some(since_ns) = late_ns else {
+            self.needs
+                .retain(|need| !attention::ONLY_IF_DELAYED.contains(need));
+            return;
+        };
+        let hour_ago_ns = now_ns.saturating_sub(WINDOW_NS);
+        let window = view.stats().window(hour_ago_ns, now_ns, now_ns, None);
+        let analysis = delay_analysis::analyze(view, window, &self.name, since_ns);
+        self.needs.extend(analysis.slower.map(|_| "slower"));
+        self.late = Some((since_ns, analysis));
+    }
+
     /// The wait after which it is late.
     pub fn late_after_ns(&self) -> i64 {
         match self.settings.as_ref().map_or(0, |it| it.acceptable_wait_s) {
@@ -242,21 +308,20 @@ impl OverviewSnapshot {
             .into_iter()
             .map(|(_, _, name, tasks, needs)| (name.clone(), tasks, needs))
             .collect();
-        let chosen = chosen.into_iter().map(|(name, tasks, needs)| QueueSummary {
-            activity: activity.remove(&name).unwrap_or_default(),
-            bytes: sizes.get(&name),
-            name,
-            tasks,
-            needs: attention::reason_names(needs),
-            oldest_submit_ns: None,
-            waiting_since_ns: None,
-            may_be_older: false,
-            waiting_states: Vec::new(),
-            settings: None,
-            rate_limit: None,
-            late: None,
-        });
-        overview.queues = chosen.collect();
+        for (name, tasks, needs) in chosen {
+            let mut queue = QueueSummary {
+                activity: activity.remove(&name).unwrap_or_default(),
+                bytes: sizes.get(&name),
+                name,
+                tasks,
+                needs: attention::reason_names(needs),
+                ..QueueSummary::default()
+            };
+            if let Some((_, counts)) = queues.get(&queue.name) {
+                queue.add_states(counts);
+            }
+            overview.queues.push(queue);
+        }
         overview
     }
 }
@@ -306,71 +371,27 @@ fn sort_and_truncate(ranked: &mut Vec<Ranked<'_>>, choice: &QueueSelection) -> b
 }
 
 impl Overview {
-    /// Adds the details that require reading the selected queues, and drops the attention reasons that apply only while
-    /// tasks have waited for long.
+    /// One step of a scan: reads the waits in the next state of the selected queues. Breaks when all have been read.
     ///
     /// # Errors
     /// If the view can't be read.
-    pub fn with_details(mut self, view: &dyn View, now_ns: i64) -> Result<Self, StoreError> {
+    pub fn read_next_state(&mut self, view: &dyn View) -> Result<ControlFlow<()>, StoreError> {
         for queue in &mut self.queues {
-            let control = view.controls().get(&queue.name);
-            queue.rate_limit = rate_limit::of(view, &queue.name);
-            let settings = control.map(|control| control.settings.clone());
-            queue.settings =
-                settings.or_else(|| queue.rate_limit.map(|_| QueueSettings::default()));
-            let Some(counts) = view.counts().queue(&queue.name) else {
-                continue;
-            };
-            queue.activity.has_custom_states |= counts
-                .states
-                .iter()
-                .any(|(state, _)| is_custom_state(state));
-            let mut looks = lane_heads::MAX_PRIORITIES;
-            let states = counts.states.iter().map(|(state, _)| state);
-            for state in states.filter(|state| **state != interned_names::dead()) {
-                if let Some((submit_ns, is_exact)) =
-                    oldest_submit_time(view, &queue.name, state, &mut looks)?
-                {
-                    let oldest_ns = queue.oldest_submit_ns.unwrap_or(i64::MAX);
-                    queue.oldest_submit_ns = Some(oldest_ns.min(submit_ns));
-                    queue.may_be_older |= !is_exact;
-                    queue.waiting_states.push(state.clone());
-                }
-            }
-            queue.waiting_since_ns = longest_wait::of_queue(view, &queue.name)?;
-            let late_ns = queue
-                .waiting_since_ns
-                .filter(|at_ns| now_ns.saturating_sub(*at_ns) >= queue.late_after_ns());
-            queue.late = late_ns.map(|since_ns| (since_ns, DelayAnalysis::default()));
-            if queue.late.is_none() {
-                queue
-                    .needs
-                    .retain(|need| !attention::ONLY_IF_DELAYED.contains(need));
+            if let Some(state) = queue.unread_states.pop_front() {
+                return queue.read_state(view, state).map(ControlFlow::Continue);
             }
         }
-        self.analyze_delays(view, now_ns);
-        Ok(self)
+        Ok(ControlFlow::Break(()))
     }
 
-    /// Adds the delay analysis to queues that are late.
-    fn analyze_delays(&mut self, view: &dyn View, now_ns: i64) {
-        let late = self
-            .queues
-            .iter()
-            .filter_map(|queue| Some((queue.name.clone(), queue.late.as_ref()?.0)));
-        let late: BTreeMap<Name, i64> = late.collect();
-        if late.is_empty() {
-            return;
-        }
-        let since_ns = now_ns.saturating_sub(WINDOW_NS);
-        let window = view.stats().window(since_ns, now_ns, now_ns, None);
-        let mut found = delay_analysis::analyze(view, window, &late);
+    /// Takes all steps on one view.
+    #[cfg(test)]
+    pub(crate) fn with_details(mut self, view: &dyn View, now_ns: i64) -> Result<Self, StoreError> {
+        while self.read_next_state(view)?.is_continue() {}
         for queue in &mut self.queues {
-            if let Some((_, why)) = &mut queue.late {
-                *why = found.remove(&queue.name).unwrap_or_default();
-                queue.needs.extend(why.slower.map(|_| "slower"));
-            }
+            queue.read_details(view, now_ns);
         }
+        Ok(self)
     }
 }
 

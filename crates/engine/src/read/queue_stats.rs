@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::lane_heads::for_each_waiting_head;
 use super::{backlog, longest_wait};
 use crate::queue::base::payloads::PayloadBudget;
+use crate::store::counts::Queues;
 use crate::store::rows::{DEAD, Direction, LaneCount, Name, TaskList};
 use crate::store::stats::{Event, Histogram, SlotKey, StatsCell, SubjectKind, Window};
 use crate::store::{StoreError, View};
@@ -53,68 +54,127 @@ pub struct WorkerActivity {
 /// One page of a list, and whether more items follow.
 pub type StatsPage<T> = (Vec<T>, bool);
 
-/// Returns the first `limit` lanes after a given queue and state, for one queue or for all. A lane is included if it
-/// has live tasks, or events in the window.
-///
-/// # Errors
-/// If the view can't be read.
-pub fn lanes(
-    view: &(impl View + ?Sized),
-    window: Window,
-    queue: Option<&str>,
-    after: Option<(&str, &str)>,
-    limit: usize,
-    sees: &VisibilityFilter,
-) -> Result<StatsPage<LaneStats>, StoreError> {
-    let is_after = |key: &(&Name, &Name)| after.is_none_or(|after| (&**key.0, &**key.1) > after);
-    let mut totals: BTreeMap<(&Name, &Name), StatsCell> = BTreeMap::new();
-    for (subject, cell) in view.stats().totals(window, SubjectKind::Lane, queue) {
-        if sees(Some(&subject.queue)) {
-            totals.insert((&subject.queue, &subject.state), cell);
+/// A copy of the data from which a page of lanes is selected without the lock.
+pub struct LaneSnapshot {
+    queues: Queues,
+    totals: BTreeMap<(Name, Name), StatsCell>,
+    queue: Option<Name>,
+}
+
+impl LaneSnapshot {
+    /// Copies the counts, and the events in a window, for one queue or for all.
+    pub fn take(view: &(impl View + ?Sized), window: Window, queue: Option<&str>) -> Self {
+        let totals = view
+            .stats()
+            .totals(window, SubjectKind::Lane, queue)
+            .into_iter();
+        let totals = totals.map(|(lane, cell)| ((lane.queue.clone(), lane.state.clone()), cell));
+        Self {
+            queues: view.counts().queues().clone(),
+            totals: totals.collect(),
+            queue: queue.map(Name::from),
         }
     }
-    let first = queue.or(after.map(|after| after.0)).unwrap_or_default();
-    let queues = view.counts().queues().iter_from(first);
-    let queues = queues
-        .take_while(|(name, _)| queue.is_none_or(|queue| ***name == *queue))
-        .filter(|(name, _)| sees(Some(name)));
-    let live = queues.flat_map(|(queue, counts)| {
-        let states = counts.states.iter();
-        states.map(move |(state, _)| (queue, state))
-    });
-    let mut keys: BTreeSet<_> = live.filter(is_after).take(limit + 1).collect();
-    keys.extend(totals.keys().filter(|key| is_after(key)));
-    let has_more = keys.len() > limit;
-    let mut looks = MAX_SCANNED_TASKS;
-    let mut suspended_looks = MAX_SCANNED_TASKS;
-    let mut wait_looks = MAX_SCANNED_TASKS;
-    let mut lines = Vec::new();
-    for key in keys.into_iter().take(limit) {
-        let (queue, state) = key;
-        let oldest = oldest_submit_time(view, queue, state, &mut looks)?;
-        let waiting_since_ns = match oldest.is_some() && **state != *DEAD {
-            true => longest_wait::of_lane(view, (queue, state), &mut wait_looks, |_| true)?,
-            false => None,
-        };
-        let counts = view.counts().lane(queue, state).reported(state);
-        lines.push(LaneStats {
-            queue: queue.clone(),
-            state: state.clone(),
-            counts,
-            suspended: count_suspended(
-                view,
-                TaskList::State { queue, state },
-                (queue, state),
-                counts.delayed,
-                &mut suspended_looks,
-            )?,
-            oldest_submit_ns: oldest.map(|(at_ns, _)| at_ns),
-            is_oldest_exact: oldest.is_none_or(|(_, is_exact)| is_exact),
-            waiting_since_ns,
-            cell: totals.remove(&key).unwrap_or_default(),
+
+    /// Returns the first `limit` lanes after a given queue and state. A lane is included if it has live tasks, or events
+    /// in the window. [`LaneSearch`] adds what requires reading its tasks.
+    pub fn select(
+        mut self,
+        after: Option<(&str, &str)>,
+        limit: usize,
+        sees: &VisibilityFilter,
+    ) -> StatsPage<LaneStats> {
+        let is_after =
+            |(queue, state): &(Name, Name)| after.is_none_or(|after| (&**queue, &**state) > after);
+        let (after_queue, after_state) = after.unwrap_or_default();
+        let only = self.queue.as_deref();
+        let queues = self.queues.iter_from(only.unwrap_or(after_queue));
+        let queues = queues
+            .take_while(|(name, _)| only.is_none_or(|only| ***name == *only))
+            .filter(|(name, _)| sees(Some(name)));
+        let live = queues.flat_map(|(queue, counts)| {
+            let first = if **queue == *after_queue {
+                after_state
+            } else {
+                ""
+            };
+            let states = counts.states.iter_from(first);
+            states.map(move |(state, _)| (queue.clone(), state.clone()))
         });
+        let mut keys: BTreeSet<_> = live.filter(is_after).take(limit + 1).collect();
+        let active = self
+            .totals
+            .keys()
+            .filter(|key| is_after(key) && sees(Some(&key.0)));
+        keys.extend(active.cloned());
+        let has_more = keys.len() > limit;
+        let mut lines = Vec::new();
+        for key in keys.into_iter().take(limit) {
+            let cell = self.totals.remove(&key).unwrap_or_default();
+            let (queue, state) = key;
+            let counts = self
+                .queues
+                .get(&queue)
+                .and_then(|(_, it)| it.states.get(&state));
+            lines.push(LaneStats {
+                counts: counts
+                    .map(|(_, it)| it.reported(&state))
+                    .unwrap_or_default(),
+                queue,
+                state,
+                suspended: 0,
+                oldest_submit_ns: None,
+                is_oldest_exact: true,
+                waiting_since_ns: None,
+                cell,
+            });
+        }
+        (lines, has_more)
     }
-    Ok((lines, has_more))
+}
+
+/// The tasks that the lanes of one page may still scan, for each statistic.
+pub struct LaneSearch {
+    oldest: usize,
+    suspended: usize,
+    waits: usize,
+}
+
+impl Default for LaneSearch {
+    fn default() -> Self {
+        Self {
+            oldest: MAX_SCANNED_TASKS,
+            suspended: MAX_SCANNED_TASKS,
+            waits: MAX_SCANNED_TASKS,
+        }
+    }
+}
+
+impl LaneSearch {
+    /// Adds a lane's oldest task, longest wait and suspended tasks.
+    ///
+    /// # Errors
+    /// If the view can't be read.
+    pub fn examine(
+        &mut self,
+        view: &(impl View + ?Sized),
+        mut line: LaneStats,
+    ) -> Result<LaneStats, StoreError> {
+        let (queue, state) = (&*line.queue, &*line.state);
+        let oldest = oldest_submit_time(view, queue, state, &mut self.oldest)?;
+        if oldest.is_some() && state != DEAD {
+            line.waiting_since_ns =
+                longest_wait::of_lane(view, (queue, state), &mut self.waits, |_| true)?;
+        }
+        line.oldest_submit_ns = oldest.map(|(at_ns, _)| at_ns);
+        line.is_oldest_exact = oldest.is_none_or(|(_, is_exact)| is_exact);
+        let list = TaskList::State { queue, state };
+        let delayed = view.counts().lane(queue, state).reported(state).delayed;
+        let suspended = count_suspended(view, list, (queue, state), delayed, &mut self.suspended)?;
+        // The line's counts are older than this view.
+        line.suspended = suspended.min(line.counts.delayed);
+        Ok(line)
+    }
 }
 
 /// Returns how many of the `delayed` tasks that a list has in a lane are suspended. Only queues keep that count, so if it

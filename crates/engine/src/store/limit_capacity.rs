@@ -10,6 +10,7 @@ use crate::proto::durable::{LimitKey, LimitPause};
 use crate::store::error::{Result, StoreError};
 use crate::store::leaky_bucket::{DrainRate, TOLERANCE_NS};
 use crate::store::ledger::controls::UsageScope;
+use crate::store::ledger::counts::{Counts, QueueCounts};
 use crate::store::ledger::keyed_limits::{Limit, NS_PER_S};
 use crate::store::rows::{Costs, DEAD, ExpiringKey, ExpiringRow, Name, Task, group_key};
 use crate::store::{Change, View};
@@ -19,6 +20,30 @@ use crate::store::{Change, View};
 const FORECAST_HORIZON_S: i64 = 60;
 /// The end time of an indefinite pause.
 pub const INDEFINITELY: i64 = i64::MAX;
+/// The maximum number of a limit's lanes that a read searches for a waiting task.
+pub const MAX_SEARCHED_LANES: usize = 1000;
+
+/// The queues and states to which a limit applies, and that have live tasks.
+pub fn lanes<'a>(
+    counts: &'a Counts,
+    limit: &'a Limit,
+) -> impl Iterator<Item = (&'a Name, &'a Name)> {
+    limit_queues(counts, limit).flat_map(|(queue, counts)| {
+        let states = counts.states.iter();
+        states.map(move |(state, _)| (queue, state))
+    })
+}
+
+/// The queues to which a limit applies, and that have live tasks.
+pub fn limit_queues<'a>(
+    counts: &'a Counts,
+    limit: &'a Limit,
+) -> impl Iterator<Item = (&'a Name, &'a QueueCounts)> {
+    let named = limit.kept.queues.iter();
+    let named = named.filter_map(move |queue| counts.queues().get(queue));
+    let all = limit.kept.queues.is_empty().then(|| counts.queues().iter());
+    named.chain(all.into_iter().flatten())
+}
 
 /// The remaining capacity, in tasks that cost as much as the first waiting one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

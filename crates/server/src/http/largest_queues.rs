@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use crate::read::lane_heads::has_unexamined_states;
 use crate::store::counts::Queues;
 use crate::store::rows::is_reply_queue;
 
@@ -10,7 +11,7 @@ const MAX_STATES_PER_QUEUE: usize = 10;
 
 /// The largest queues, and a sum for the others.
 pub struct LargestQueues<'a> {
-    /// The listed lanes, largest queue first.
+    /// The listed lanes, largest queue first. Queues with very many states come last, so that they displace no others.
     pub lines: Vec<LaneSize<'a>>,
     /// The number of live tasks that none of the lines covers.
     pub other_tasks: u64,
@@ -37,7 +38,9 @@ pub fn select_largest(queues: &Queues, most_queues: usize) -> LargestQueues<'_> 
         });
         all.truncate(most_queues);
     }
-    all.sort_unstable_by_key(|(name, counts)| (Reverse(counts.total), *name));
+    all.sort_by_cached_key(|(name, counts)| {
+        (has_unexamined_states(counts), Reverse(counts.total), *name)
+    });
     let lines = all.into_iter().flat_map(|(queue, counts)| {
         let states = counts.states.iter();
         states.map(move |(state, count)| LaneSize {
@@ -86,6 +89,17 @@ mod tests {
             .collect();
         assert_eq!(lines, [("c", "new", 2), ("c", "old", 2), ("b", "new", 3)]);
         assert_eq!(largest.other_tasks, 1);
+    }
+
+    #[test]
+    fn queue_with_a_state_for_each_task_displaces_no_other_queue() {
+        let states: Vec<String> = (0..2000).map(|state| state.to_string()).collect();
+        let mut lines: Vec<_> = states.iter().map(|state| ("a", &**state, 1)).collect();
+        lines.push(("b", "new", 7));
+        let counts = counts(&lines);
+        let largest = select_largest(counts.queues(), 2);
+        assert_eq!((largest.lines[0].queue, largest.lines[0].tasks), ("b", 7));
+        assert_eq!((largest.lines.len(), largest.other_tasks), (20, 1981));
     }
 
     #[test]

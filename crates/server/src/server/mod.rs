@@ -36,6 +36,8 @@ mod restore;
 mod services;
 mod signals;
 mod start;
+#[cfg(test)]
+mod tests;
 mod verify;
 mod web;
 

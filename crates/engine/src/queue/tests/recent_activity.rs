@@ -6,7 +6,8 @@ use super::{command, submit};
 use crate::now::Now;
 use crate::proto::durable::{Claim, Fail, LogEntry, Submit, Target, command::Kind};
 use crate::queue::apply;
-use crate::read::longest_wait;
+use crate::read::intended_waits::IntendedWaits;
+use crate::read::lane_heads::MAX_STATES;
 use crate::read::overview::{Overview, OverviewSnapshot, QueueSelection, QueueSummary};
 use crate::store::rows::{Direction, Position};
 use crate::store::stats::Event;
@@ -73,7 +74,11 @@ fn events_count_for_five_minutes_once_their_minute_is_over() {
 #[test]
 fn the_first_of_each_priority_tells_how_long_tasks_wait() {
     let mut store = MemoryStore::new();
-    let waits = |store: &MemoryStore| longest_wait::of_queue(store, "default").unwrap();
+    let waits = |store: &MemoryStore| {
+        let chosen = largest(OverviewSnapshot::last_hour(store, START_NS, None));
+        let overview = chosen.with_details(store, START_NS).unwrap();
+        overview.queues.first()?.waiting_since_ns
+    };
     assert_eq!(waits(&store), None);
     let delayed = Submit {
         not_before_ns: START_NS + 50,
@@ -93,6 +98,37 @@ fn the_first_of_each_priority_tells_how_long_tasks_wait() {
         vec![Kind::Submit(urgent("urgent"))],
     );
     assert_eq!(waits(&store), Some(START_NS + 50));
+}
+
+#[test]
+fn coarse_queue_keeps_exact_counts_and_the_waits_of_its_default_and_largest_states() {
+    for (states, is_coarse) in [(MAX_STATES - 2, false), (MAX_STATES - 1, true)] {
+        let mut store = MemoryStore::new();
+        let task = |name: &str, state: &str| {
+            Kind::Submit(Submit {
+                current_state: state.into(),
+                ..submit(name)
+            })
+        };
+        run(
+            &mut store,
+            START_NS,
+            vec![task("a", "ship"), task("b", "ship")],
+        );
+        run(&mut store, START_NS + 1, vec![task("c", "submitted")]);
+        let names = (0..states).map(|number| format!("awaiting-{number}"));
+        run(
+            &mut store,
+            START_NS + 2,
+            names.map(|name| task(&name, &name)).collect(),
+        );
+        let queue = shown(&store, START_NS + 3);
+        assert_eq!(queue.tasks.waiting, states as u64 + 3);
+        assert_eq!(queue.waiting_since_ns, Some(START_NS));
+        assert!(queue.waiting_states.contains(&"submitted".into()));
+        assert_eq!(queue.may_be_older, is_coarse);
+        assert_eq!(queue.waiting_states.len() < states, is_coarse);
+    }
 }
 
 /// The only queue, as the overview shows it.
@@ -121,6 +157,35 @@ fn tasks_that_have_just_come_need_nobody() {
     run(&mut store, START_NS, vec![Kind::Submit(submit("new"))]);
     assert_eq!(shown(&store, START_NS + MINUTE_NS - 1).needs, [""; 0]);
     assert_eq!(shown(&store, START_NS + MINUTE_NS).needs, ["unclaimed"]);
+}
+
+#[test]
+fn states_without_workers_do_not_displace_a_late_stage() {
+    let mut store = MemoryStore::new();
+    let task = |name: &str, state: &str| {
+        Kind::Submit(Submit {
+            current_state: state.into(),
+            ..submit(name)
+        })
+    };
+    let claim = Kind::Claim(Claim {
+        queue: "default".into(),
+        current_state: "paid".into(),
+        ..Claim::default()
+    });
+    run(
+        &mut store,
+        START_NS,
+        vec![task("a", "paid"), task("b", "paid"), claim],
+    );
+    let others = (0..MAX_STATES).map(|it| task(&it.to_string(), &format!("awaiting-{it}")));
+    let now_ns = START_NS + MINUTE_NS;
+    run(&mut store, now_ns, others.collect());
+    let mut overview = largest(OverviewSnapshot::last_hour(&store, now_ns, None));
+    overview.queues[0].add_claimed_states(&IntendedWaits::new(&store));
+    let overview = overview.with_details(&store, now_ns).unwrap();
+    assert_eq!(overview.queues[0].waiting_since_ns, Some(START_NS));
+    assert!(overview.queues[0].late.is_some());
 }
 
 #[test]

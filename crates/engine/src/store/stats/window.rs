@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Stats;
+use crate::store::rows::Name;
 use crate::store::rows::stats::{Resolution, SlotKey, StatsCell, Subject, SubjectKind};
 
 /// The slots that cover a query, at the finest resolution that is retained for its whole period.
@@ -102,6 +103,31 @@ impl Stats {
         closed
             .chain(open)
             .filter(|(_, subject, _)| subject.kind != SubjectKind::Dropped)
+    }
+
+    /// Like [`Stats::rows_in`], for the lanes of one queue. Skips the closed rows of other queues without reading them.
+    pub fn lane_rows<'a>(
+        &'a self,
+        window: Window,
+        queue: &str,
+    ) -> Vec<(SlotKey, &'a Subject, &'a StatsCell)> {
+        let first = Subject {
+            queue: Name::from(queue),
+            ..Subject::unnamed(SubjectKind::Lane)
+        };
+        let is_own = |subject: &Subject| subject.kind == first.kind && subject.queue == first.queue;
+        let mut found = Vec::new();
+        for (slot, closed) in self.closed.range(window.first..window.end) {
+            let rows = closed.rows.range(first.clone()..);
+            let rows = rows.take_while(|(subject, _)| is_own(subject));
+            found.extend(rows.map(|(subject, row)| (*slot, subject, &row.cell)));
+        }
+        let open = window.resolution().slot_of(self.open.slot.begin_ns());
+        if window.first <= open && open < window.end {
+            let rows = self.open.rows().filter(|(subject, _)| is_own(subject));
+            found.extend(rows.map(|(subject, cell)| (open, subject, cell)));
+        }
+        found
     }
 
     /// The sums over the window for each lane or each worker of a queue, or of all queues.

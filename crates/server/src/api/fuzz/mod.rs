@@ -9,6 +9,7 @@ use tonic::Status;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use uuid::Uuid;
 
+use super::convert::response_budget::Detail;
 use super::convert::responses;
 use super::convert::results::ResultLimits;
 use super::convert::translator::{self, RequestDefaults, Translator};
@@ -29,6 +30,7 @@ use crate::queue::base::response_size;
 use crate::queue::rules::idempotency_records;
 use crate::queue::{BulkProgress, Outcome, Rejection, TaskRow, apply};
 use crate::read::list::{self, Order, Search};
+use crate::read::queue_stats::{LaneSearch, LaneSnapshot};
 use crate::store::rows::{Direction, Position};
 use crate::store::{MemoryStore, View};
 use crate::version;
@@ -194,8 +196,14 @@ impl Server {
                 Ok(())
             }),
             21 => check_read(request, |request| {
-                let figures = stats::queues_query(request, self.now_ns, &caller)?(view).unwrap();
-                assert!(figures.window_start <= figures.window_end);
+                let (asked, limit) = stats::parse_queues_request(&request, self.now_ns)?;
+                let (window, _) = asked.resolve(view);
+                assert!(window.begin_ns() <= window.end_ns());
+                let after = Some((&*request.after_queue, &*request.after_state));
+                let snapshot = LaneSnapshot::take(view, window, None);
+                for line in snapshot.select(after, limit, &|_| true).0 {
+                    LaneSearch::default().examine(view, line).unwrap();
+                }
                 Ok(())
             }),
             22 => check_read(request, |request| {
@@ -362,8 +370,11 @@ fn encode_outcome(outcome: Outcome) -> Result<Vec<u8>, String> {
         Outcome::Held(row) => vec![row],
         Outcome::Completed { task, next_task } => [task, next_task].into_iter().flatten().collect(),
         Outcome::Completions(completions) => {
-            let results = batch::completions_from_outcome(Outcome::Completions(completions))
-                .map_err(refused)?;
+            let results = batch::completions_from_outcome(
+                Outcome::Completions(completions),
+                Detail::COMPLETE,
+            )
+            .map_err(refused)?;
             let tasks = results;
             return Ok(api::CompleteTasksResponse { results: tasks }.encode_to_vec());
         }

@@ -8,6 +8,7 @@ use super::worker_messages::{IDLE_PUSH, describe_load, describe_overdue, describ
 use crate::api::convert::formatting::{escape_bidi, format_count, format_list, format_number};
 use crate::api::convert::redaction;
 use crate::api::convert::responses::saturating_i64;
+use crate::config::typos;
 use crate::diagnostics::worker_roster::{QueueWorkers, Roster};
 use crate::now::Now;
 use crate::proto::v1alpha1::{BacklogTrend, LimitUse};
@@ -19,6 +20,9 @@ use crate::read::overview::QueueSummary;
 use crate::read::stage_waits::Intent;
 use crate::store::rows::{Name, group_key};
 use crate::store::{StoreError, View};
+
+/// The name of a queue with workers is suggested if it differs by at most this many typos.
+const MAX_TYPOS: usize = 2;
 
 /// Why a queue is late; empty if it is not.
 #[derive(Default)]
@@ -66,7 +70,7 @@ impl Blockers {
             return Ok(Self::default());
         }
         let name = &queue.name;
-        let limits = blocking_limits::for_queue(view, name, now)?;
+        let limits = blocking_limits::for_queue(view, name, &queue.waiting_states, now)?;
         let paused = limits.iter().find(|limit| limit.is_paused);
         let functions = paused_functions::waiting(view, name)?.into_iter();
         let functions = functions.filter(|(_, tasks)| *tasks > 0);
@@ -82,7 +86,8 @@ impl Blockers {
             stages,
             moved_by_timeout: intended.moved_by_timeout(name, &queue.waiting_states)?,
             holds: view.controls().holds().count(name),
-            is_throttled: !limits.is_empty() && blocking_limits::blocks_all_tasks(view, name, now)?,
+            is_throttled: !limits.is_empty()
+                && blocking_limits::blocks_all_tasks(view, name, &queue.waiting_states, now)?,
             paused_limit_tasks: paused
                 .map_or(0, |it| blocking_limits::count_blocked(view, name, it)),
             functions: functions
@@ -105,7 +110,7 @@ impl Blockers {
     /// Whether its tasks only rest after their last stage. A worker whose state has never had a task suggests a typo instead.
     fn is_at_rest(&self, workers: Option<&QueueWorkers>) -> bool {
         let rests = |stage: &LateStage| stage.intent == Some(Intent::Resting) && !stage.counts;
-        let mut awaited = workers.into_iter().flat_map(|it| &it.states);
+        let mut awaited = workers.into_iter().flat_map(|it| it.states.keys());
         !self.claimed_states.is_empty()
             && self.stages.iter().all(rests)
             && self.functions.is_empty()
@@ -167,9 +172,9 @@ pub struct DelayContext<'a> {
     /// The queues that have workers, but have had no task lately.
     pub unused_queues: Vec<&'a str>,
     /// Whether the caller may see a queue's statistics.
-    pub sees: &'a dyn Fn(&str) -> bool,
+    pub sees: &'a (dyn Fn(&str) -> bool + Sync),
     /// Whether it may also learn the uuids of the queue's tasks.
-    pub may_read: &'a dyn Fn(&str) -> bool,
+    pub may_read: &'a (dyn Fn(&str) -> bool + Sync),
     pub now_ns: i64,
 }
 
@@ -276,13 +281,13 @@ impl DelayContext<'_> {
         let waiting = || queue.waiting_states.iter().map(|state| &**state);
         if let Some(overdue) = &workers.overdue {
             describe_overdue(overdue, self.roster.read_at)
-        } else if waiting().any(|state| workers.states.contains(state)) {
+        } else if waiting().any(|state| workers.states.contains_key(state)) {
             if is_unexplained && workers.idle_push == workers.connected {
                 return IDLE_PUSH.to_owned();
             }
             describe_load(workers) + &self.describe_occupant(workers)
         } else {
-            let claimed = format_list(workers.states.iter().map(String::as_str), "state");
+            let claimed = format_list(workers.states.keys().map(String::as_str), "state");
             format!(
                 "its tasks wait in the state {}, but its workers claim from {claimed}",
                 format_list(waiting(), "state")
@@ -307,13 +312,12 @@ impl DelayContext<'_> {
         if !self.roster.is_complete() {
             text += " (not all nodes have reported all their workers)";
         }
-        let distances = self.unused_queues.iter().map(|other| {
-            (
-                strsim::osa_distance(&queue.to_lowercase(), &other.to_lowercase()),
-                *other,
-            )
+        let typed = queue.to_lowercase();
+        let similar = self.unused_queues.iter().filter_map(|other| {
+            let typos = typos::count(&typed, &other.to_lowercase(), MAX_TYPOS)?;
+            Some((typos, *other))
         });
-        if let Some((0..=2, similar)) = distances.min() {
+        if let Some((_, similar)) = similar.min() {
             text += &match self.roster.queues.get(similar).map_or(0, |it| it.connected) {
                 1 => format!("; one listens to {similar}"),
                 count => format!("; {count} listen to {similar}"),

@@ -10,12 +10,15 @@ use super::annotations;
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::validate::{self, CheckResult, invalid};
+use crate::api::queues::counts::off_thread;
 use crate::api::request::authorization::MONITOR;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::proto::v1alpha1::*;
 use crate::read::functions;
-use crate::read::queue_stats::{self, EventTotals, LaneStats, VisibilityFilter, WorkerActivity};
+use crate::read::queue_stats::{
+    self, EventTotals, LaneSearch, LaneSnapshot, LaneStats, VisibilityFilter, WorkerActivity,
+};
 use crate::store::rows::{DEAD, is_custom_state};
 use crate::store::stats::{
     Event, Flows, Histogram, Resolution, StatsCell, Subject, SubjectKind, Window,
@@ -31,7 +34,7 @@ const MAX_ROWS: usize = 1000;
 
 /// The window that a request asks for.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RequestedWindow {
+pub struct RequestedWindow {
     since_ns: i64,
     until_ns: i64,
     now_ns: i64,
@@ -59,7 +62,7 @@ impl RequestedWindow {
     }
 
     /// Returns the resolved window and the current time.
-    pub(super) fn resolve(self, view: &dyn View) -> (Window, i64) {
+    pub fn resolve(self, view: &dyn View) -> (Window, i64) {
         let now_ns = self.now_ns.max(view.header().now.wall_ns);
         let figures = view.stats();
         let window = figures.window(self.since_ns, self.until_ns, now_ns, self.resolution);
@@ -101,8 +104,34 @@ pub async fn get_queues(
     request: GetQueueFiguresRequest,
     caller: Arc<Caller>,
 ) -> Result<GetQueueFiguresResponse, Status> {
-    let query = queues_query(request, backend.node.clock().now().wall_ns, &caller)?;
-    backend.node.read(query).await.map_err(to_status)
+    let node = &backend.node;
+    let (asked, limit) = parse_queues_request(&request, node.clock().now().wall_ns)?;
+    let copy = node.read(|view| {
+        let (window, now_ns) = asked.resolve(view);
+        let is_complete = view.stats().is_complete(window, SubjectKind::Lane);
+        let snapshot = LaneSnapshot::take(view, window, non_empty(&request.queue));
+        Ok((snapshot, window, now_ns, is_complete))
+    });
+    let (snapshot, window, now_ns, is_complete) = copy.await.map_err(to_status)?;
+    let reader = caller.clone();
+    let select = move || {
+        let after = (&*request.after_queue, &*request.after_state);
+        let after = (after != ("", "")).then_some(after);
+        snapshot.select(after, limit, &visibility_filter(&reader))
+    };
+    let (lines, has_more) = off_thread(select).await?;
+    let mut search = LaneSearch::default();
+    let lines = node.scan_each(lines, |view, line| {
+        let line = search.examine(view, line)?;
+        Ok(lane_to_proto(&line, now_ns, &visibility_filter(&caller)))
+    });
+    Ok(GetQueueFiguresResponse {
+        lines: lines.await.map_err(to_status)?,
+        has_more,
+        window_start: window.begin_ns(),
+        window_end: window.end_ns(),
+        is_complete,
+    })
 }
 
 pub async fn get_workers(
@@ -171,15 +200,14 @@ pub async fn get_history(
     Ok(history)
 }
 
-/// Builds the query for `GetQueueFigures`.
+/// Returns the window and the maximum number of lines of a `GetQueueFigures` request.
 ///
 /// # Errors
-/// If the request is invalid. The returned query fails if the view cannot be read.
-pub fn queues_query(
-    request: GetQueueFiguresRequest,
+/// If the request is invalid.
+pub fn parse_queues_request(
+    request: &GetQueueFiguresRequest,
     now_ns: i64,
-    caller: &Caller,
-) -> CheckResult<impl FnOnce(&dyn View) -> Result<GetQueueFiguresResponse, StoreError>> {
+) -> CheckResult<(RequestedWindow, usize)> {
     let asked = RequestedWindow::parse(request.since, request.until, now_ns)?;
     let limit = parse_row_limit("max_lines", request.max_lines)?;
     validate_names(&[
@@ -187,24 +215,7 @@ pub fn queues_query(
         ("after_queue", &request.after_queue),
         ("after_state", &request.after_state),
     ])?;
-    Ok(move |view: &dyn View| {
-        let (window, now_ns) = asked.resolve(view);
-        let after = (&*request.after_queue, &*request.after_state);
-        let after = (after != ("", "")).then_some(after);
-        let queue = non_empty(&request.queue);
-        let sees = visibility_filter(caller);
-        let (lines, has_more) = queue_stats::lanes(view, window, queue, after, limit, &sees)?;
-        Ok(GetQueueFiguresResponse {
-            lines: lines
-                .iter()
-                .map(|line| self::lane_to_proto(line, now_ns, &sees))
-                .collect(),
-            has_more,
-            window_start: window.begin_ns(),
-            window_end: window.end_ns(),
-            is_complete: view.stats().is_complete(window, SubjectKind::Lane),
-        })
-    })
+    Ok((asked, limit))
 }
 
 /// Builds the query for `GetWorkers`.

@@ -1,10 +1,13 @@
 //! Limit usage: the keys with the highest usage, and the limits that block a task.
 
-use std::collections::HashMap;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use tonic::Status;
 
+use super::counts::off_thread;
 use crate::access::{Caller, Role, RoleScope};
 use crate::api::convert::limit_fields::validate_limit_key;
 use crate::api::convert::redaction;
@@ -26,10 +29,12 @@ use crate::store::{StoreError, View};
 const MAX_KEYS_PER_LIMIT: i64 = 1000;
 /// The maximum number of keys of all limits in one response.
 const MAX_KEYS_TOTAL: usize = 10_000;
-/// The number of keys scanned per acquisition of the store lock.
-const KEYS_PER_SCAN: usize = 1000;
-/// The maximum number of scans per limit. After that, the most heavily used of the scanned keys are returned.
-const MAX_SCANS: usize = 1000;
+/// The active keys of a limit are ranked in one step if there are at most this many.
+const FEW_KEYS: usize = 1000;
+/// The number of keys in each step of a scan.
+const KEYS_PER_STEP: usize = 50;
+/// The maximum number of steps in a scan of stored keys. After that, the most heavily used of the scanned keys are returned.
+const MAX_STEPS: usize = 20_000;
 
 /// Describes limits, including the keys with the highest usage.
 ///
@@ -51,7 +56,8 @@ pub async fn get(
     let now = backend.node.clock().now();
     let mut shown = limits_response(&limits);
     shown.is_name_taken = exists && limits.is_empty();
-    for limit in &limits {
+    let by_queue = usage_by_queue(&backend.node, &limits, most).await?;
+    for (limit, by_queue) in limits.iter().zip(by_queue) {
         let claims = backend
             .node
             .read_local(|view| uncounted_claims(view, limit));
@@ -62,7 +68,10 @@ pub async fn get(
                 find: &find,
                 exact: group_key::from_text(&request.find),
             };
-            read_usage(&backend.node, limit, &choice, now).map_err(to_status)?
+            let uses = read_usage(&backend.node, limit, &choice, now).await;
+            let mut uses = uses.map_err(to_status)?;
+            uses.extend(by_queue.into_iter().take(choice.most));
+            uses
         } else {
             let key = parse_key(limit, &request.key)?;
             let usage = backend
@@ -191,135 +200,159 @@ struct KeySelector<'a> {
 }
 
 impl KeySelector<'_> {
-    fn matches(&self, key: &Name) -> bool {
+    fn matches(&self, key: &str) -> bool {
         self.find.is_empty() || group_key::to_text(key).to_lowercase().contains(self.find)
     }
 }
 
-/// The parts of a key's usage that determine its rank.
-#[derive(Clone, Copy, Default)]
-struct KeyUsage {
-    units: u64,
-    waiting: u64,
-    is_paused: bool,
+/// Whether a key is the exact match, whether it is paused, its share of its amount, its waiting tasks and its units.
+type Rank = Reverse<(bool, bool, u64, u64, u64)>;
+
+/// The best of the keys seen so far: an exact match first, then paused keys, then those closest to their limit.
+struct KeyRanking<'a> {
+    limit: &'a Limit,
+    choice: &'a KeySelector<'a>,
+    /// A key can have two entries: with its stored state, and without.
+    best: BTreeSet<(Rank, Name)>,
 }
 
-/// Reads the usage of a limit's selected keys. For a limit without keys, returns the total usage and that of each
-/// queue.
-fn read_usage(
+impl KeyRanking<'_> {
+    fn add(&mut self, view: &dyn View, key: &str, spent: u64, is_paused: bool) {
+        if !self.choice.matches(key) {
+            return;
+        }
+        let (reserved, waiting) = read::live_usage(view, self.limit, key);
+        let units = reserved + spent;
+        let part = units.saturating_mul(1000);
+        let part = part.checked_div(self.limit.amount_of(key)).unwrap_or(0);
+        let is_exact = *key == *self.choice.exact;
+        let rank = Reverse((is_exact, is_paused, part, waiting, units));
+        if self.best.len() < 2 * self.choice.most {
+            self.best.insert((rank, key.into()));
+        } else if self
+            .best
+            .last()
+            .is_some_and(|last| (rank, key) < (last.0, &*last.1))
+            && self.best.insert((rank, key.into()))
+        {
+            self.best.pop_last();
+        }
+    }
+
+    fn into_keys(self) -> Vec<Name> {
+        let mut seen = BTreeSet::new();
+        let keys = self.best.into_iter().map(|(_, key)| key);
+        let keys = keys.filter(|key| seen.insert(key.clone()));
+        keys.take(self.choice.most).collect()
+    }
+}
+
+/// Reads the usage of a limit's selected keys, or the total usage of a limit without keys.
+async fn read_usage(
     node: &Node,
     limit: &Arc<Limit>,
     choice: &KeySelector<'_>,
     now: Now,
 ) -> Result<Vec<api::LimitUse>, NodeError> {
     if limit.depth() == 0 {
-        return node.read_local(|view| usage_by_queue(view, limit, choice.most, now));
+        let total = node.read_local(|view| read::key_usage(view, limit, "", now))?;
+        return Ok(vec![usage_to_proto(total)]);
     }
     if choice.most == 0 {
         return Ok(Vec::new());
     }
-    let keys = select_keys(node, limit, choice)?;
-    let of_keys = |view: &dyn View| {
-        // A pause of the whole limit is reported even if there is no usage.
-        let all = limit.kept.pause.as_ref().map(|_| Name::default());
-        let keys = all.iter().chain(&keys);
-        let keys = keys.map(|key| read::key_usage(view, limit, key, now));
-        keys.collect::<Result<Vec<LimitUsage>, StoreError>>()
-    };
-    let mut uses = node.read_local(of_keys)?;
+    let mut keys = select_keys(node, limit, choice).await?;
+    // A pause of the whole limit is reported even if there is no usage.
+    if limit.kept.pause.is_some() {
+        keys.insert(0, Name::default());
+    }
+    let uses = node.scan_each(keys, |view, key| read::key_usage(view, limit, &key, now));
+    let mut uses = uses.await?;
     // Some rows contain only usage that has already been released, and others only a pause.
     uses.retain(|key| key.reserved + key.spent + key.waiting > 0 || key.pause.is_some());
     Ok(uses.into_iter().map(usage_to_proto).collect())
 }
 
-/// Selects the keys to return: an exact match first, then paused keys, then those closest to their limit.
-fn select_keys(
+/// Ranks the keys that have live tasks, and then those that have stored state.
+async fn select_keys(
     node: &Node,
-    limit: &Arc<Limit>,
+    limit: &Limit,
     choice: &KeySelector<'_>,
 ) -> Result<Vec<Name>, NodeError> {
-    let order = |key: &Name, taken: KeyUsage| {
-        let part = taken.units.saturating_mul(1000);
-        let part = part.checked_div(limit.amount_of(key)).unwrap_or(0);
-        std::cmp::Reverse((
-            *key == choice.exact,
-            taken.is_paused,
-            part,
-            taken.waiting,
-            taken.units,
-        ))
+    let mut ranking = KeyRanking {
+        limit,
+        choice,
+        best: BTreeSet::new(),
     };
-    let mut all: HashMap<Name, KeyUsage> = node.read_local(|view| {
-        let keys = read::active_keys(view, limit).map(|(key, units, waiting)| {
-            let is_paused = false;
-            (
-                key,
-                KeyUsage {
-                    units,
-                    waiting,
-                    is_paused,
-                },
-            )
-        });
-        let mut keys: Vec<(&Name, KeyUsage)> =
-            keys.filter(|(key, _)| choice.matches(key)).collect();
-        // A limit without a period has no spent units, so this is the complete usage of its keys.
-        if limit.kept.per_s == 0 && keys.len() > choice.most {
-            keys.select_nth_unstable_by_key(choice.most, |(key, taken)| (order(key, *taken), *key));
-            keys.truncate(choice.most);
+    let has_many = node.read_local(|view| {
+        let mut keys = read::active_keys(view, limit);
+        for (key, ..) in keys.by_ref().take(FEW_KEYS) {
+            ranking.add(view, key, 0, false);
         }
-        let keys = keys.into_iter().map(|(key, taken)| (key.clone(), taken));
-        Ok(keys.collect())
+        Ok(keys.next().is_some())
     })?;
-    let mut after = None;
-    for _ in 0..MAX_SCANS {
-        let look = |view: &dyn View| read::spent_keys(view, limit, after.as_deref(), KEYS_PER_SCAN);
-        let (keys, last) = node.read_local(look)?;
-        let keys = keys
-            .into_iter()
-            .filter(|(key, ..)| !key.is_empty() && choice.matches(key));
+    let mut next = has_many.then(<(Name, Name)>::default);
+    node.scan(|view| {
+        let Some(after) = next.take() else {
+            return Ok(ControlFlow::Break(()));
+        };
+        next = read::visit_keys(view, limit, &after, KEYS_PER_STEP, |key| {
+            ranking.add(view, key, 0, false);
+        });
+        Ok(ControlFlow::Continue(()))
+    })
+    .await?;
+    let (mut after, mut steps) = (None::<Name>, 1..MAX_STEPS);
+    node.scan(|view| {
+        let (keys, last) = read::spent_keys(view, limit, after.as_deref(), KEYS_PER_STEP)?;
         for (key, spent, is_paused) in keys {
-            let taken = all.entry(key).or_default();
-            taken.units += spent;
-            taken.is_paused = is_paused;
+            if !key.is_empty() {
+                ranking.add(view, &key, spent, is_paused);
+            }
         }
         after = last;
-        if after.is_none() {
-            break;
-        }
-    }
-    let mut keys: Vec<(Name, KeyUsage)> = all.into_iter().collect();
-    keys.sort_by_cached_key(|(key, taken)| (order(key, *taken), key.clone()));
-    keys.truncate(choice.most);
-    Ok(keys.into_iter().map(|(key, _)| key).collect())
+        Ok(match after.is_some() && steps.next().is_some() {
+            true => ControlFlow::Continue(()),
+            false => ControlFlow::Break(()),
+        })
+    })
+    .await?;
+    Ok(ranking.into_keys())
 }
 
-fn usage_by_queue(
-    view: &dyn View,
-    limit: &Arc<Limit>,
+/// For each limit, the usage of its `most` busiest queues; none if the limit has keys.
+async fn usage_by_queue(
+    node: &Node,
+    limits: &[Arc<Limit>],
     most: usize,
-    now: Now,
-) -> Result<Vec<api::LimitUse>, StoreError> {
-    let sum = usage_to_proto(read::key_usage(view, limit, "", now)?);
-    let queues = view.counts().queues().iter().map(|(queue, _)| queue);
-    let mut parts: Vec<api::LimitUse> = queues
-        .filter(|queue| limit.covers(queue))
-        .map(|queue| {
-            let (reserved, waiting) = read::queue_usage(view, limit, queue);
-            api::LimitUse {
-                limit: limit.name.to_string(),
-                reserved: saturating_i64(reserved),
-                waiting: saturating_i64(waiting),
-                queue: queue.to_string(),
-                ..api::LimitUse::default()
-            }
-        })
-        .filter(|part| part.reserved > 0 || part.waiting > 0)
-        .collect();
-    parts.sort_by_key(|part| std::cmp::Reverse((part.reserved, part.waiting)));
-    parts.truncate(most);
-    parts.insert(0, sum);
-    Ok(parts)
+) -> Result<Vec<Vec<api::LimitUse>>, Status> {
+    if most == 0 || limits.iter().all(|limit| limit.depth() > 0) {
+        return Ok(vec![Vec::new(); limits.len()]);
+    }
+    let counts = node.read_local(|view| Ok(view.counts().clone()));
+    let (counts, limits) = (counts.map_err(to_status)?, limits.to_vec());
+    off_thread(move || {
+        let mut left = MAX_KEYS_TOTAL;
+        let of_limit = |limit: &Arc<Limit>| -> Vec<api::LimitUse> {
+            let queues = match limit.depth() {
+                0 => read::busiest_queues(&counts, limit, most.min(left)),
+                _ => Vec::new(),
+            };
+            left -= queues.len();
+            let parts = queues
+                .into_iter()
+                .map(|(queue, reserved, waiting)| api::LimitUse {
+                    limit: limit.name.to_string(),
+                    reserved: saturating_i64(reserved),
+                    waiting: saturating_i64(waiting),
+                    queue: queue.to_string(),
+                    ..api::LimitUse::default()
+                });
+            parts.collect()
+        };
+        limits.iter().map(of_limit).collect::<Vec<_>>()
+    })
+    .await
 }
 
 /// Converts a key's usage to its public message.

@@ -5,10 +5,7 @@ use std::io;
 
 use crate::http::prometheus_text::MetricsText;
 use crate::node::Node;
-use crate::store::{StoreError, limit_capacity};
-
-/// How many limits are read per acquisition of the lock, which blocks responses.
-const LIMITS_PER_LOCK: usize = 50;
+use crate::store::limit_capacity;
 
 /// A limit's amount and current usage.
 pub struct LimitUsage {
@@ -27,25 +24,17 @@ pub async fn collect(node: &Node) -> io::Result<Vec<LimitUsage>> {
         Ok(limits.cloned().collect::<Vec<_>>())
     });
     let now_ns = node.clock().now().steady_ns;
-    let mut all = Vec::new();
-    for limits in limits.map_err(io::Error::other)?.chunks(LIMITS_PER_LOCK) {
-        let units = node.read_local(|view| {
-            let units = limits.iter().map(|limit| {
-                let kept = limit_capacity::load_key_state(view, limit, "")?;
-                let units = [
-                    ("amount", limit.kept.amount),
-                    ("reserved", limit_capacity::reserved(view, limit, "")),
-                    ("spent", limit_capacity::spent(limit, &kept, now_ns)),
-                ];
-                let name = limit.name.to_string();
-                Ok(LimitUsage { name, units })
-            });
-            units.collect::<Result<Vec<_>, StoreError>>()
-        });
-        all.extend(units.map_err(io::Error::other)?);
-        tokio::task::yield_now().await;
-    }
-    Ok(all)
+    let all = node.scan_each(limits.map_err(io::Error::other)?, |view, limit| {
+        let kept = limit_capacity::load_key_state(view, &limit, "")?;
+        let units = [
+            ("amount", limit.kept.amount),
+            ("reserved", limit_capacity::reserved(view, &limit, "")),
+            ("spent", limit_capacity::spent(&limit, &kept, now_ns)),
+        ];
+        let name = limit.name.to_string();
+        Ok(LimitUsage { name, units })
+    });
+    all.await.map_err(io::Error::other)
 }
 
 /// Writes the usage metrics of the limits.

@@ -13,16 +13,13 @@ use crate::http::prometheus_text::MetricsText;
 use crate::node::Node;
 use crate::read::attention::TaskCounts;
 use crate::read::blocking_limits::{self, BlockingLimit};
-use crate::read::longest_wait;
 use crate::read::overview::{Overview, OverviewSnapshot, QueueSelection};
 use crate::read::queue_stats::EventTotals;
+use crate::store::View;
 use crate::store::rows::Name;
-use crate::store::{StoreError, View};
 
 /// The maximum number of queues with these metrics.
 const MAX_QUEUES: usize = 100;
-/// How many queues are read per acquisition of the lock, which blocks responses.
-const QUEUES_PER_LOCK: usize = 10;
 const NS_PER_S: f64 = 1e9;
 
 /// The worker that renders potentially long pages.
@@ -31,8 +28,6 @@ pub static METRICS_WORKER: SerialWorker = SerialWorker::new("pages");
 /// The metrics of the selected queues.
 pub struct QueueMetrics {
     overview: Overview,
-    /// How long tasks have waited, in seconds, in the order of the queues.
-    waits_s: Vec<f64>,
     /// The limits that block each queue's first tasks, in the order of the queues.
     held_up: Vec<Vec<BlockingLimit>>,
     /// The queues that are closest to their `max_bytes`, with the share that they use.
@@ -54,37 +49,25 @@ impl QueueMetrics {
             limit: MAX_QUEUES,
             after: None,
         };
-        let overview = METRICS_WORKER
+        let mut overview = METRICS_WORKER
             .run(move || looked.select(&choice, |_| true))
             .await?;
         let now = node.clock().now();
-        let (mut waits_s, mut held_up) = (Vec::new(), Vec::new());
-        for queues in overview.queues.chunks(QUEUES_PER_LOCK) {
-            let looks = node.read_local(|view| {
-                let looks = queues.iter().map(|queue| {
-                    let since_ns = longest_wait::of_queue(view, &queue.name)?;
-                    Ok((
-                        since_ns,
-                        blocking_limits::for_queue(view, &queue.name, now)?,
-                    ))
-                });
-                looks.collect::<Result<Vec<_>, StoreError>>()
-            });
-            // If the state can't be read, the node stops and logs the reason.
-            for (since_ns, limits) in looks.map_err(io::Error::other)? {
-                let waits_ns = since_ns.map_or(0, |since_ns| now.wall_ns.saturating_sub(since_ns));
-                waits_s.push(waits_ns.max(0) as f64 / NS_PER_S);
-                held_up.push(limits);
-            }
-            tokio::task::yield_now().await;
-        }
+        // If the state can't be read, the node stops and logs the reason.
+        let waits = node.scan(|view| overview.read_next_state(view)).await;
+        waits.map_err(io::Error::other)?;
+        let held_up = node.scan_each(0..overview.queues.len(), |view, at| {
+            let queue = &overview.queues[at];
+            blocking_limits::for_queue(view, &queue.name, &queue.waiting_states, now)
+        });
+        let held_up = held_up.await.map_err(io::Error::other)?;
         let byte_usage = node.read_local(|view| Ok(byte_usage(view)));
-        let stages = node.read_local(|view| stages::collect(view, &overview, now.wall_ns));
+        let byte_usage = byte_usage.map_err(io::Error::other)?;
+        let stages = stages::collect(node, &overview, now.wall_ns).await;
         Ok(Self {
             stages: stages.map_err(io::Error::other)?,
-            byte_usage: byte_usage.map_err(io::Error::other)?,
+            byte_usage,
             overview,
-            waits_s,
             held_up,
             now_ns: now.wall_ns,
         })
@@ -109,10 +92,10 @@ impl QueueMetrics {
         text.gauges(
             "corndogs_queue_waiting_seconds",
             "Queue latency in seconds: the longest time for which a waiting task has been claimable",
-            queues
-                .iter()
-                .zip(&self.waits_s)
-                .map(|(queue, waits_s)| ([("queue", &*queue.name)], waits_s)),
+            queues.iter().map(|queue| {
+                let waits_s = queue.waiting_since_ns.map_or(0.0, |at_ns| self.age_s(at_ns));
+                ([("queue", &*queue.name)], waits_s)
+            }),
         );
         text.gauges(
             "corndogs_queue_paused",
@@ -135,6 +118,10 @@ impl QueueMetrics {
         self.write_events(text);
         self.write_bytes(text);
         stages::write(text, &self.stages);
+    }
+
+    fn age_s(&self, since_ns: i64) -> f64 {
+        self.now_ns.saturating_sub(since_ns).max(0) as f64 / NS_PER_S
     }
 
     fn write_bytes(&self, text: &mut MetricsText) {
@@ -160,13 +147,12 @@ impl QueueMetrics {
     }
 
     fn write_limits(&self, text: &mut MetricsText) {
-        let now_ns = self.now_ns;
         let mut waits_s: BTreeMap<&str, f64> = BTreeMap::new();
         for BlockingLimit {
             limit, since_ns, ..
         } in self.held_up.iter().flatten()
         {
-            let waited_s = now_ns.saturating_sub(*since_ns).max(0) as f64 / NS_PER_S;
+            let waited_s = self.age_s(*since_ns);
             let longest_s = waits_s.entry(&limit.name).or_default();
             *longest_s = longest_s.max(waited_s);
         }

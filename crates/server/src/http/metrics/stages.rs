@@ -1,9 +1,8 @@
 //! Per-stage metrics of pipelines. They are gauges for the same reasons as those of queues.
 
-use std::cell::LazyCell;
-
 use crate::http::prometheus_text::MetricsText;
-use crate::read::intended_waits::IntendedWaits;
+use crate::node::{Node, NodeError};
+use crate::read::intended_waits::{ClaimedLanes, IntendedWaits};
 use crate::read::overview::{self, Overview, QueueSummary};
 use crate::read::stage_waits::{self, Intent, QueueHistory, StageWait};
 use crate::store::rows::{Name, is_custom_state};
@@ -25,46 +24,60 @@ pub struct StageMetrics {
 
 /// Reads the stages of the selected queues. The alerts of a queue apply only if it has none, so a queue that has never
 /// had a worker is omitted, and so is one whose stages don't all fit or were not all tracked.
-pub fn collect(
-    view: &dyn View,
+pub async fn collect(
+    node: &Node,
     selected: &Overview,
     now_ns: i64,
+) -> Result<Vec<StageMetrics>, NodeError> {
+    let (claimed, mut knows_all_claims, mut all) = (ClaimedLanes::default(), None, Vec::new());
+    node.scan_each(0..selected.queues.len(), |view, at| {
+        let (queue, intended) = (&selected.queues[at], IntendedWaits::with(view, &claimed));
+        if !is_pipeline(view, &intended, queue) {
+            return Ok(());
+        }
+        let stages = of_queue(view, &intended, queue, selected.has_all_events, now_ns)?;
+        let may_have_workers = stages
+            .iter()
+            .any(|it| it.wait.intent == Some(Intent::Resting))
+            && !*knows_all_claims.get_or_insert_with(|| intended.knows_all_claims());
+        if all.len() + stages.len() <= MAX_STAGES && !may_have_workers {
+            all.extend(stages);
+        }
+        Ok(())
+    })
+    .await?;
+    Ok(all)
+}
+
+fn of_queue(
+    view: &dyn View,
+    intended: &IntendedWaits,
+    summary: &QueueSummary,
+    has_all_events: bool,
+    now_ns: i64,
 ) -> Result<Vec<StageMetrics>, StoreError> {
-    let intended = IntendedWaits::new(view);
-    let queues = selected.queues.iter();
-    let queues = queues.filter(|queue| is_pipeline(view, &intended, queue));
-    let queues: Vec<_> = queues.map(|queue| &queue.name).collect();
-    let histories = QueueHistory::read(view, queues.iter().map(|it| &***it), now_ns);
+    let queue = &summary.name;
+    let history = &QueueHistory::read(view, queue, now_ns);
     let recent = overview::recent_minutes(view, now_ns.max(view.header().now.wall_ns));
     let recent = recent.begin_ns()..recent.end_ns();
-    let knows_all_claims = LazyCell::new(|| intended.knows_all_claims());
-    let mut all = Vec::new();
-    for queue in queues {
-        let history = &histories[&**queue];
-        let stages = stage_waits::of_queue(view, &intended, (queue, history), now_ns)?;
-        let may_have_workers =
-            |wait: &StageWait| wait.intent == Some(Intent::Resting) && !*knows_all_claims;
-        if all.len() + stages.len() > MAX_STAGES || stages.iter().any(may_have_workers) {
-            continue;
+    let stages = stage_waits::of_queue(view, intended, (summary, history), now_ns)?;
+    let stages = stages.into_iter().map(|wait| {
+        let working = history.working_state(&wait.state).unwrap_or(&wait.state);
+        let events = || {
+            (
+                history.sum(&wait.state, &recent),
+                history.sum(working, &recent),
+            )
+        };
+        StageMetrics {
+            queue: queue.clone(),
+            waited_s: wait.since_ns.map_or(0, |at_ns| (now_ns - at_ns).max(0)) as f64 / 1e9,
+            in_flight: view.counts().lane(queue, working).in_flight,
+            events: has_all_events.then(events),
+            wait,
         }
-        all.extend(stages.into_iter().map(|wait| {
-            let working = history.working_state(&wait.state).unwrap_or(&wait.state);
-            let events = || {
-                (
-                    history.sum(&wait.state, &recent),
-                    history.sum(working, &recent),
-                )
-            };
-            StageMetrics {
-                queue: queue.clone(),
-                waited_s: wait.since_ns.map_or(0, |at_ns| (now_ns - at_ns).max(0)) as f64 / 1e9,
-                in_flight: view.counts().lane(queue, working).in_flight,
-                events: selected.has_all_events.then(events),
-                wait,
-            }
-        }));
-    }
-    Ok(all)
+    });
+    Ok(stages.collect())
 }
 
 /// Whether a queue has a paused stage, or has had a worker and a stage other than the default.
@@ -72,15 +85,10 @@ fn is_pipeline(view: &dyn View, intended: &IntendedWaits, queue: &QueueSummary) 
     if view.controls().pauses_states(&queue.name) {
         return true;
     }
-    let counts = view.counts().queue(&queue.name).into_iter();
-    let states = counts.flat_map(|counts| counts.states.iter());
-    let mut custom = states
-        .filter(|(state, _)| is_custom_state(state))
-        .peekable();
-    if custom.peek().is_none() && !queue.activity.has_custom_states {
+    if !queue.activity.has_custom_states {
         return false;
     }
-    let has_custom_waits = custom.any(|(_, count)| count.claimable() > 0);
+    let has_custom_waits = queue.waiting_states.iter().any(|it| is_custom_state(it));
     let mut claimed = intended.claimed_states(&queue.name);
     claimed.any(|state| has_custom_waits || is_custom_state(state))
 }

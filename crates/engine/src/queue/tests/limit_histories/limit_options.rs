@@ -113,7 +113,12 @@ fn oversized_tasks_block_nothing_and_keep_their_position() {
             run.explain(large).blocked_by[0].oversized,
             Some((large, 60))
         );
-        let blocking = blocking_limits::for_queue(&*run.both.store().lock(), "a", run.both.now);
+        let blocking = blocking_limits::for_queue(
+            &*run.both.store().lock(),
+            "a",
+            &["submitted".into()],
+            run.both.now,
+        );
         assert_eq!(blocking.unwrap()[0].oversized, Some(largest));
         run.set(quota(70, 0));
         assert_eq!(run.claim("a", 1)[0].uuid, large);

@@ -427,8 +427,13 @@ impl Script {
                     .take_key("after")
                     .and_then(|after| after.split_once('/'));
                 let queue = args.take_key("queue");
-                let lines =
-                    queue_stats::lanes(&self.store, window, queue, after, limit, &|_| true)?;
+                let snapshot = queue_stats::LaneSnapshot::take(&self.store, window, queue);
+                let (lines, has_more) = snapshot.select(after, limit, &|_| true);
+                let mut search = queue_stats::LaneSearch::default();
+                let lines = lines
+                    .into_iter()
+                    .map(|line| search.examine(&self.store, line));
+                let lines = (lines.collect::<std::result::Result<Vec<_>, _>>()?, has_more);
                 print_lanes(&mut output, &lines)?;
                 print_window(&mut output, &self.store, window, Whose::Lane)?;
             }

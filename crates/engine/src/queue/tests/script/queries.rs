@@ -17,7 +17,7 @@ use crate::queue::workflows::{results, runs};
 use crate::queue::{Outcome, TaskRow, records};
 use crate::read::list::{Order, Scope, Search};
 use crate::read::overview::{OverviewSnapshot, QueueSelection};
-use crate::read::{joins, list, longest_wait, task_history, wait_reasons};
+use crate::read::{joins, list, task_history, wait_reasons};
 use crate::store::rows::{Direction, Task};
 use crate::store::{MemoryStore, View};
 
@@ -154,6 +154,20 @@ pub fn print_bulk(outcome: &Outcome) -> String {
     format!("{matched} matched, {changed} changed{skipped}{after}{done}")
 }
 
+/// When the longest wait in the default queue began.
+fn longest_wait(store: &MemoryStore) -> Result<Option<i64>> {
+    let choice = QueueSelection {
+        limit: 1,
+        ..QueueSelection::default()
+    };
+    let snapshot = OverviewSnapshot::last_hour(store, 0, Some(&"default".into()));
+    let overview = snapshot.select(&choice, |_| true).with_details(store, 0)?;
+    Ok(overview
+        .queues
+        .first()
+        .and_then(|queue| queue.waiting_since_ns))
+}
+
 /// Prints the on-call overview of each queue, starting with those that most need attention.
 pub fn print_overview(store: &MemoryStore, now_ns: i64) -> Result<String> {
     let choice = QueueSelection {
@@ -205,7 +219,7 @@ pub fn run_query(
         }
         "list" => Some(print_list(store, args)?),
         "notices" => Some(print_notices(store)?),
-        "longest_wait" => Some(match longest_wait::of_queue(store, "default")? {
+        "longest_wait" => Some(match longest_wait(store)? {
             Some(since_ns) => format!("since {}", print_time(since_ns)),
             None => "none".to_owned(),
         }),
