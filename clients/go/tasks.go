@@ -47,6 +47,8 @@ type TaskInfo struct {
 	Stage string
 	// Status is set only in lookups and lists.
 	Status string
+	// PayloadOmitted reports that Payload is empty only because the response was too large. A lookup returns it.
+	PayloadOmitted bool
 	// Payload holds the encoded arguments.
 	Payload   []byte
 	Metadata  map[string]string
@@ -89,7 +91,7 @@ func infoOf(task *wire.Task) TaskInfo {
 	info := TaskInfo{
 		UUID: task.UUID, Queue: task.Queue, Function: task.Metadata[functionKey], State: task.CurrentState, Stage: task.Stage,
 		Payload: task.Payload, Metadata: maps.Clone(task.Metadata), Priority: int64(task.Priority),
-		UniqueKey: task.UniqueKey, Run: task.Run, IsCanceling: task.IsCanceling,
+		UniqueKey: task.UniqueKey, Run: task.Run, IsCanceling: task.IsCanceling, PayloadOmitted: task.PayloadOmitted,
 		Submitted: task.SubmitTime.Time(), Updated: task.UpdateTime.Time(),
 		NotBefore: task.NotBefore.Time(), StartBy: task.StartBy.Time(),
 		Attempt: int(task.Attempt), MaxAttempts: int(task.MaxAttempts), Backoff: backoffOf(task.RetryBackoff),

@@ -15,6 +15,7 @@ const DERIVE_DESERIALIZE: &str =
 const DERIVE_SERIALIZE: &str = "#[derive(::serde::Serialize)]";
 
 const SKIP_IF_UNSET: &str = "#[serde(skip_serializing_if = \"Option::is_none\")]";
+const SKIP_IF_FALSE: &str = "#[serde(skip_serializing_if = \"std::ops::Not::not\")]";
 /// The output for queues without custom states stays as released.
 const SKIP_DEFAULT_STAGE: &str =
     "#[serde(skip_serializing_if = \"crate::proto::is_default_stage\")]";
@@ -162,6 +163,7 @@ fn compile_public(out: &Path) -> Result<(), Box<dyn Error>> {
     });
     shown
         .field_attribute(".corndogs.v1alpha1.Task.stage", SKIP_DEFAULT_STAGE)
+        .field_attribute(".corndogs.v1alpha1.Task.payload_omitted", SKIP_IF_FALSE)
         .bytes(".")
         .btree_map(".")
         // A test's fake server then needs no change for a new call.

@@ -154,6 +154,8 @@ class Task(_Origin):
     stage: str = ""
     """The state in which the task waits for its workers, or from which it was claimed if it is running, dead or
     finished."""
+    payload_omitted: bool = False
+    """Whether `payload` is empty only because the response was too large. `Client.get` returns it."""
 
     def decode(self, codec: Codec[T] = JSON) -> T:
         """Decodes the payload with a codec."""

@@ -27,6 +27,8 @@ pub struct Task {
     pub auto_target_state: String,
     /// Its payload; empty once the task is archived, unless its queue keeps payloads.
     pub payload: Bytes,
+    /// Whether `payload` is empty only because the response was too large. Look the task up to read it.
+    pub payload_omitted: bool,
     /// Tasks with a higher priority are claimed first.
     pub priority: i64,
     /// When it was submitted.
@@ -274,6 +276,7 @@ impl TryFrom<proto::Task> for Task {
             max_attempts: task.max_attempts,
             failed_attempts: task.failed_attempts,
             step_count: task.step_count,
+            payload_omitted: task.payload_omitted,
             is_canceling: task.is_canceling,
             retry_backoff: task.retry_backoff.map(RetryBackoff::from),
             last_error: task.last_error,

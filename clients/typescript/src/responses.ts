@@ -19,6 +19,8 @@ export interface Task<Result = unknown> {
   readonly stage?: string;
   /** Its input as parsed JSON, or a string if the payload is not JSON. */
   readonly input: unknown;
+  /** Set if `input` is missing only because the response was too large. A lookup returns it. */
+  readonly inputOmitted?: boolean;
   /** The number of times it was delivered to a worker. */
   readonly attempt: number;
   /** The number of failures that count toward `maxAttempts`. */
@@ -106,6 +108,7 @@ export function taskOf<Result>(task: wire.Task): Task<Result> {
     state: task.currentState ?? "",
     stage: task.stage,
     input: jsonOrText(task.payload),
+    ...(task.payloadOmitted && { inputOmitted: true }),
     attempt: Number(task.attempt ?? 0),
     failedAttempts: Number(task.failedAttempts ?? 0),
     maxAttempts: Number(task.maxAttempts ?? 0) || Infinity,

@@ -60,6 +60,7 @@ export interface Task extends Common {
   attempt?: Int64;
   failedAttempts?: Int64;
   stepCount?: Int64;
+  payloadOmitted?: boolean;
   isCanceling?: boolean;
   reportsHandler?: boolean;
   isReserved?: boolean;

@@ -26,6 +26,7 @@ use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::clock;
 use crate::config::value::parse_duration;
 use crate::proto::cluster::cluster_service_client::ClusterServiceClient;
+use crate::proto::v1alpha1::GetQueueRequest;
 use crate::proto::v1alpha1::corndogs_service_client::CorndogsServiceClient;
 use crate::proto::v1alpha1::framework_service_client::FrameworkServiceClient;
 use crate::proto::v1alpha1::schedule_service_client::ScheduleServiceClient;
@@ -261,6 +262,21 @@ impl ClientFlags {
             in_doubt: "",
         };
         Box::pin(self.call(policy, request, rpc)).await
+    }
+
+    /// The server's limit on payloads, unless it cannot be read. It is the same for all queues, but the caller needs a
+    /// role for the one that it names.
+    pub async fn max_payload(&self, queue: String) -> Option<u64> {
+        let request = GetQueueRequest {
+            queue: if queue.is_empty() {
+                "default".to_owned()
+            } else {
+                queue
+            },
+            ..GetQueueRequest::default()
+        };
+        let found = self.read(request, TaskService::get_queue).await.ok()?;
+        (found.max_payload > 0).then_some(found.max_payload.unsigned_abs())
     }
 
     /// Makes a call. Only this part is compiled for each method.

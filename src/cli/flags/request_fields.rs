@@ -153,6 +153,14 @@ impl SubmitFlags {
         self.payload.is_given()
     }
 
+    /// Reads the payload's file. `server_limit` returns the limit on payloads, given the queue.
+    pub async fn load_payload<F: Future<Output = Option<u64>>>(
+        &mut self,
+        server_limit: impl FnOnce(String) -> F,
+    ) -> Result<(), CommandError> {
+        self.payload.load(server_limit(self.queue.clone())).await
+    }
+
     /// Builds the request from the flags.
     pub fn into_request(self) -> Result<SubmitTaskRequest, CommandError> {
         let payload = self.payload.read()?.unwrap_or_default();

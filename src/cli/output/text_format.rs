@@ -150,6 +150,10 @@ pub fn task_fields(task: &Task) -> Vec<(&'static str, String)> {
         ("last_error", error),
         ("progress", progress),
         (how, (!task.payload.is_empty()).then_some(payload)),
+        (
+            "payload_omitted",
+            task.payload_omitted.then(|| "true".to_owned()),
+        ),
     ];
     let given = given.into_iter();
     pairs.extend(given.filter_map(|(name, value)| Some((name, value?))));

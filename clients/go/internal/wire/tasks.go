@@ -34,6 +34,7 @@ type Task struct {
 	ReportsHandler  bool              `json:"reportsHandler"`
 	IsReserved      bool              `json:"isReserved"`
 	Stage           string            `json:"stage"`
+	PayloadOmitted  bool              `json:"payloadOmitted"`
 }
 
 // Target identifies the task in a request that changes it.

@@ -108,6 +108,7 @@ def task(
     made.is_canceling = message.is_canceling
     made.status = status
     made.stage = message.stage
+    made.payload_omitted = message.payload_omitted
     made.__class__ = Task
     return cast(Task, made)
 

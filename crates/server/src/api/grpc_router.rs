@@ -19,6 +19,7 @@ use super::raw_codec::{CallFn, CallFuture, CallHandler, RawCodec, Reply, ReplySt
 use super::routes::{Calls, answer};
 use super::tasks::work;
 use super::unary_framing;
+use super::wire::status::with_short_message;
 use crate::proto::v1alpha1::{WorkRequest, WorkResponse};
 
 /// The path prefix of the task service's methods.
@@ -101,11 +102,6 @@ impl GrpcRouter {
         let Some(answer) = answer(path) else {
             return Box::pin(async { Ok(Status::unimplemented("").into_http()) });
         };
-        // The command line and the client libraries accept large responses, and their callers may read the payloads.
-        let agent = request.headers().get("user-agent");
-        let agent = agent.and_then(|agent| agent.to_str().ok());
-        let is_unlimited = agent.is_some_and(|agent| agent.starts_with("corndogs"));
-        let codec = RawCodec { is_unlimited };
         match answer {
             CallHandler::One(call) => {
                 let (head, body) = request.into_parts();
@@ -118,12 +114,14 @@ impl GrpcRouter {
                         }
                         Err(status) => Err(status),
                     };
-                    let respond = |response| unary_framing::respond(response, codec);
-                    Ok(answered.map_or_else(Status::into_http, respond))
+                    Ok(match answered {
+                        Ok(response) => unary_framing::respond(response),
+                        Err(status) => with_short_message(status).into_http(),
+                    })
                 })
             }
             CallHandler::Stream(call) => Box::pin(async move {
-                let mut grpc = Grpc::new(codec)
+                let mut grpc = Grpc::new(RawCodec)
                     .max_decoding_message_size(max_message)
                     .max_encoding_message_size(usize::MAX);
                 Ok(grpc

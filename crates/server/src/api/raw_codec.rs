@@ -12,8 +12,6 @@ use prost::Message;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Request, Response, Status};
 
-use super::convert::response_limit;
-
 /// The future result of a call.
 pub type CallFuture<T> = BoxFuture<'static, Result<Response<T>, Status>>;
 
@@ -39,9 +37,6 @@ pub trait WriteMessage {
     /// Appends the encoded message.
     fn write(&self, buf: &mut EncodeBuf<'_>) -> Result<(), Status>;
 
-    /// Shrinks the message to the size that a gRPC client accepts by default, if it has parts that can be omitted.
-    fn fit(&mut self);
-
     /// The encoded message.
     fn to_bytes(&self) -> Bytes;
 
@@ -49,11 +44,7 @@ pub trait WriteMessage {
     fn to_frame(&self) -> Result<Bytes, Status>;
 }
 
-impl<M: Message + 'static> WriteMessage for M {
-    fn fit(&mut self) {
-        response_limit::fit(self);
-    }
-
+impl<M: Message> WriteMessage for M {
     fn write(&self, buf: &mut EncodeBuf<'_>) -> Result<(), Status> {
         let written = self.encode(buf);
         written.map_err(|error| Status::internal(error.to_string()))
@@ -100,20 +91,8 @@ pub fn box_reply_stream<M: Message + 'static>(
 }
 
 /// Passes requests through undecoded, and encodes responses of any type.
-#[derive(Clone, Copy, Default)]
-pub struct RawCodec {
-    /// Whether the client is known to accept responses of any size.
-    pub is_unlimited: bool,
-}
-
-impl RawCodec {
-    /// Shrinks a response if the client may not accept its size.
-    pub fn fit(self, reply: &mut Reply) {
-        if !self.is_unlimited {
-            reply.fit();
-        }
-    }
-}
+#[derive(Clone, Copy)]
+pub struct RawCodec;
 
 impl Codec for RawCodec {
     type Encode = Reply;
@@ -134,8 +113,7 @@ impl Encoder for RawCodec {
     type Item = Reply;
     type Error = Status;
 
-    fn encode(&mut self, mut reply: Reply, buf: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        self.fit(&mut reply);
+    fn encode(&mut self, reply: Reply, buf: &mut EncodeBuf<'_>) -> Result<(), Status> {
         reply.write(buf)
     }
 }

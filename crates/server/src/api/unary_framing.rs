@@ -55,8 +55,8 @@ async fn read_in_parts(
     frames: impl Stream<Item = BodyFrame> + Send + 'static,
     max_bytes: usize,
 ) -> Result<Bytes, Status> {
-    let (codec, body) = (RawCodec::default(), StreamBody::new(frames));
-    let mut messages = Streaming::new_request(codec, body, None, Some(max_bytes));
+    let body = StreamBody::new(frames);
+    let mut messages = Streaming::new_request(RawCodec, body, None, Some(max_bytes));
     let message = messages.message().await?;
     let message = message.ok_or_else(|| Status::internal("Missing request message."))?;
     // Like tonic, this ignores further messages.
@@ -65,9 +65,9 @@ async fn read_in_parts(
 }
 
 /// The response to a successful call. Its message is encoded when the body is read.
-pub fn respond(response: Response<Reply>, codec: RawCodec) -> HttpResponse<Body> {
+pub fn respond(response: Response<Reply>) -> HttpResponse<Body> {
     let (metadata, reply, extensions) = response.into_parts();
-    let mut response = HttpResponse::new(Body::new(UnaryBody::Message(reply, codec)));
+    let mut response = HttpResponse::new(Body::new(UnaryBody::Message(reply)));
     *response.extensions_mut() = extensions;
     let headers = response.headers_mut();
     *headers = metadata.into_headers();
@@ -77,7 +77,7 @@ pub fn respond(response: Response<Reply>, codec: RawCodec) -> HttpResponse<Body>
 
 /// What a response has yet to send.
 enum UnaryBody {
-    Message(Reply, RawCodec),
+    Message(Reply),
     Trailers,
     Nothing,
 }
@@ -91,9 +91,8 @@ impl HttpBody for UnaryBody {
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         Poll::Ready(match std::mem::replace(&mut *self, Self::Nothing) {
-            Self::Message(mut reply, codec) => {
+            Self::Message(reply) => {
                 *self = Self::Trailers;
-                codec.fit(&mut reply);
                 Some(reply.to_frame().map(Frame::data))
             }
             Self::Trailers => {

@@ -93,6 +93,11 @@ impl ListQueues {
             .await?;
         let limit = usize::try_from(self.limit).ok().filter(|limit| *limit > 0);
         let limit = limit.unwrap_or(DEFAULT_LIMIT).min(DEFAULT_LIMIT);
+        // The settings of later queues are unknown if the page has ended at its size limit.
+        let limit = match configured.more {
+            true => limit.min(configured.queues.len()),
+            false => limit,
+        };
         let mut queues: BTreeMap<String, ListedQueue> = BTreeMap::new();
         for settings in configured.queues {
             let name = settings.queue.clone();

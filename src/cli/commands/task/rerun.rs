@@ -28,8 +28,9 @@ pub struct RerunTask {
 }
 
 impl RerunTask {
-    pub async fn run(self) -> Result<CommandOutput, CommandError> {
+    pub async fn run(mut self) -> Result<CommandOutput, CommandError> {
         let client = &self.client.client;
+        self.payload.load(client.max_payload(String::new())).await?;
         let payload = self.payload.read()?;
         let uuid = self.task.find_exactly(client).await?;
         let request = RerunTaskRequest { uuid, payload };

@@ -31,7 +31,7 @@ pub fn format_optional_task(task: Option<&Task>) -> String {
 
 /// Whether a submit returned an existing task with the same unique key but a different payload.
 pub fn is_other_task(asked: &SubmitTaskRequest, made: &Task) -> bool {
-    !asked.unique_key.is_empty() && asked.payload != made.payload
+    !asked.unique_key.is_empty() && !made.payload_omitted && asked.payload != made.payload
 }
 
 /// Submit a task to a queue
@@ -87,8 +87,11 @@ fn hint_if_expiring(task: &Task) {
 }
 
 impl SubmitTask {
-    pub async fn run(self) -> Result<CommandOutput, CommandError> {
+    pub async fn run(mut self) -> Result<CommandOutput, CommandError> {
         let is_bare = !self.submit.has_payload();
+        let client = &self.client.client;
+        let server_limit = |queue| client.max_payload(queue);
+        self.submit.load_payload(server_limit).await?;
         let mut request = self.submit.into_request()?;
         if is_bare && stdin::has_piped_input() {
             print_note("the task has no payload; to read it from stdin, use --payload-file -");

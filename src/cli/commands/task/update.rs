@@ -49,8 +49,10 @@ pub struct UpdateTask {
 }
 
 impl UpdateTask {
-    pub async fn run(self) -> Result<CommandOutput, CommandError> {
+    pub async fn run(mut self) -> Result<CommandOutput, CommandError> {
         let mut named = self.target.into_task_ref();
+        let server_limit = self.client.client.max_payload(named.queue.clone());
+        self.payload.load(server_limit).await?;
         let change = UpdateTasksRequest {
             target: None,
             new_state: self.new_state,

@@ -106,7 +106,8 @@ impl Session {
         let (client, mut answer) = (&self.client, WorkAnswer::default());
         match act {
             Act::Complete(request) => _ = client.send_completion(request).await?,
-            Act::Extend(request) => {
+            Act::Extend(mut request) => {
+                request.omit_payload = true;
                 let call = CallPolicy::write()
                     .with_timeout(within.min(client.nodes.options().retry_for))
                     .with_header(abandoned::header(self.abandoned_handlers()));

@@ -433,13 +433,25 @@ impl Node {
     /// # Errors
     /// If any is still unreadable. The others are loaded.
     pub async fn load_payloads(&self, outcome: &mut Outcome) -> Result<(), NodeError> {
-        if outcome.load_payloads().is_ok() {
+        self.load_payloads_up_to(outcome, usize::MAX).await
+    }
+
+    /// Like [`Self::load_payloads`], but skips payloads of more than `max_bytes`.
+    ///
+    /// # Errors
+    /// If any other payload is still unreadable.
+    pub async fn load_payloads_up_to(
+        &self,
+        outcome: &mut Outcome,
+        max_bytes: usize,
+    ) -> Result<(), NodeError> {
+        if outcome.load_payloads_up_to(max_bytes).is_ok() {
             return Ok(());
         }
         // Boxed, to keep the future of every call small.
         Box::pin(self.wait_for_repair(CALL_TIMEOUT)).await;
         outcome
-            .load_payloads()
+            .load_payloads_up_to(max_bytes)
             .map_err(|error| NodeError::Unknown(format!("cannot return a task's payload: {error}")))
     }
 }

@@ -66,15 +66,23 @@ pub(super) fn encode(
     }
     let fingerprint = |payload: &Bytes| HashedBytes::from(payload.clone()).fingerprint();
     let in_request: BTreeMap<_, usize> = request.iter().map(fingerprint).zip(0..).collect();
+    let (mut in_record, is_distinct) = (
+        BTreeMap::<_, usize>::new(),
+        view.has(version::DISTINCT_PAYLOADS),
+    );
     let mut take_payload = |task: &mut Task| {
         let payload = std::mem::take(&mut task.payload);
-        in_request
-            .get(&payload.fingerprint())
-            .copied()
-            .unwrap_or_else(|| {
-                shared.push((task.uuid, payload));
-                request.len() + shared.len() - 1
-            })
+        let contents = payload.fingerprint();
+        let known = in_request.get(&contents);
+        if let Some(&position) = known.or(in_record.get(&(task.uuid, contents))) {
+            return position;
+        }
+        let position = request.len() + shared.len();
+        shared.push((task.uuid, payload));
+        if is_distinct {
+            in_record.insert((task.uuid, contents), position);
+        }
+        position
     };
     let positions: PayloadPositions = tasks
         .into_iter()
@@ -109,10 +117,18 @@ impl Outcome {
     /// # Errors
     /// If any is not.
     pub fn load_payloads(&mut self) -> Result<(), StoreError> {
+        self.load_payloads_up_to(usize::MAX)
+    }
+
+    /// Like [`Self::load_payloads`], but skips payloads of more than `max_bytes`.
+    ///
+    /// # Errors
+    /// If any other payload is unreadable.
+    pub fn load_payloads_up_to(&mut self, max_bytes: usize) -> Result<(), StoreError> {
         let mut result = Ok(());
         for task in live_tasks(self)
             .into_iter()
-            .filter(|task| task.payload.blob().is_some())
+            .filter(|task| task.payload.blob().is_some() && task.payload.len() <= max_bytes)
         {
             result = result.and(Arc::make_mut(task).payload.keep_loaded());
         }
@@ -140,5 +156,39 @@ fn live_tasks(outcome: &mut Outcome) -> Vec<&mut Arc<Task>> {
             live(all.iter_mut().flatten().flat_map(|one| &mut one.next_task))
         }
         _ => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::{Change, MemoryStore, ViewMut};
+    use crate::testing::task;
+
+    #[test]
+    fn record_has_the_payload_of_a_repeated_task_once() {
+        let row = |seq, byte: u8| {
+            let mut task = task(seq);
+            task.payload = Bytes::from(vec![byte; MIN_SHARED_BYTES]).into();
+            TaskRow::Live(Arc::new(task))
+        };
+        let rows = vec![row(1, 1), row(2, 1), row(1, 1), row(1, 2), row(2, 1)];
+        let outcome = Outcome::Tasks(rows);
+        for (version, shared) in [(10, 5), (version::NEWEST, 3)] {
+            let mut store = MemoryStore::new();
+            store.record(Change::RaiseVersion(version)).unwrap();
+            let (value, payloads) = encode(&store, &outcome, &[]).unwrap();
+            assert_eq!(payloads.len(), shared);
+            let record = ExpiringRow {
+                request_digest: 0,
+                expires_ns: 0,
+                value,
+                payloads,
+            };
+            let mut decoded = decode(&record, &[]).unwrap();
+            let tasks = live_tasks(&mut decoded).into_iter();
+            let first_bytes = tasks.map(|task| task.payload.load().unwrap()[0]);
+            assert_eq!(Vec::from_iter(first_bytes), [1, 1, 1, 2, 1]);
+        }
     }
 }

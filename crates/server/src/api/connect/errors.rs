@@ -9,6 +9,7 @@ use tonic::codegen::http::{HeaderName, HeaderValue, Response, StatusCode, header
 
 use super::format::MessageFormat;
 use crate::api::wire::reason::{REASON_HEADER, code_name, reason_of};
+use crate::api::wire::status::short_message;
 
 /// The HTTP status for each gRPC code, as specified by the Connect protocol.
 const HTTP_STATUS_BY_CODE: [u16; 17] = [
@@ -34,7 +35,7 @@ pub fn error_response(status: &Status) -> Response<Body> {
 
 /// The JSON form of an error.
 pub(super) fn error_object(status: &Status) -> Value {
-    json!({"code": code_name(status.code()), "message": status.message(), "reason": reason_of(status)})
+    json!({"code": code_name(status.code()), "message": short_message(status), "reason": reason_of(status)})
 }
 
 /// Rejects other content types, including the default of `curl -d`, because a form on another site could send them too

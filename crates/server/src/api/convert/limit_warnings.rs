@@ -5,10 +5,13 @@
 use std::collections::BTreeSet;
 
 use crate::node::Node;
-use crate::queue::Outcome;
 use crate::queue::limits::uncounted::{lacks_cost, lacks_key};
+use crate::queue::{Outcome, TaskRow};
 use crate::store::keyed_limits::{Limit, Limits};
 use crate::store::rows::Task;
+
+/// The total size of a batch's warnings, which mostly repeat. Later ones are dropped.
+const MAX_BATCH_BYTES: usize = 256 << 10;
 
 /// The warnings for a completion or failure that asked to pause `paused`.
 pub fn limit_warnings(node: &Node, outcome: &Outcome, paused: &[String]) -> Vec<String> {
@@ -30,9 +33,14 @@ pub fn batch_warnings(node: &Node, outcome: &Outcome) -> Vec<Vec<String>> {
     let tasks = completions
         .iter()
         .map(|one| one.as_ref().ok()?.task.as_ref());
-    tasks
-        .map(|task| task.map_or_else(Vec::new, |task| task_warnings(node, task, &[])))
-        .collect()
+    let mut bytes = 0;
+    let within_limit = |task: Option<&TaskRow>| {
+        let task = task.filter(|_| bytes < MAX_BATCH_BYTES);
+        let warnings = task.map_or_else(Vec::new, |task| task_warnings(node, task, &[]));
+        bytes += warnings.iter().map(String::len).sum::<usize>();
+        warnings
+    };
+    tasks.map(within_limit).collect()
 }
 
 fn task_warnings(node: &Node, task: &Task, paused: &[String]) -> Vec<String> {

@@ -9,7 +9,7 @@ pub(crate) mod page_token;
 pub(super) mod postponed_cancel;
 pub(super) mod records;
 pub(super) mod redaction;
-pub(super) mod response_limit;
+pub(super) mod response_budget;
 pub(super) mod responses;
 pub mod results;
 pub(super) mod retry_summary;

@@ -40,14 +40,6 @@ pub fn task_to_proto(row: &TaskRow) -> Result<api::Task, Status> {
     })
 }
 
-/// As [`task_to_proto`], for an optional task.
-///
-/// # Errors
-/// As [`payload_of`].
-pub fn optional_task(row: Option<&TaskRow>) -> Result<Option<api::Task>, Status> {
-    row.map(task_to_proto).transpose()
-}
-
 /// Converts the rest of a task. `queue::base::response_size` bounds the encoded size of this message.
 pub fn task_without_payload(row: &TaskRow) -> api::Task {
     let task: &Task = row;
@@ -65,6 +57,7 @@ pub fn task_without_payload(row: &TaskRow) -> api::Task {
         update_time: task.update_time_ns,
         timeout: task.timeout_s,
         payload: Bytes::new(),
+        payload_omitted: false,
         priority: task.priority,
         attempt: task.attempt,
         worker: copy_name(&task.worker),

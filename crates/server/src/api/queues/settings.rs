@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use corndogs_protocol::queue_settings::{self, OFF, SCALARS, Scalar};
+use prost::Message;
 use tonic::Status;
 
 use super::groups;
 use super::limit_changes::parse_amount;
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::limit_fields;
+use crate::api::convert::page_token::MAX_PAGE_BYTES;
 use crate::api::convert::responses::{self, saturating_i64};
 use crate::api::convert::retry_summary;
 use crate::api::convert::statuses;
@@ -437,10 +439,19 @@ pub fn list_page(
     let limited = limited.map(String::as_str).filter(may_read);
     names.extend(limited.filter(|queue| *queue > after && rate_limit::of(view, queue).is_some()));
 
-    let page = names.iter().take(limit);
+    // The weights of one queue can have a quarter of a megabyte.
+    let (mut queues, mut bytes) = (Vec::new(), 0);
+    for queue in names.iter().take(limit) {
+        let settings = current_settings(view, queue);
+        bytes += settings.encoded_len() + 5;
+        if bytes > MAX_PAGE_BYTES && !queues.is_empty() {
+            break;
+        }
+        queues.push(settings);
+    }
     api::ListQueueSettingsResponse {
-        queues: page.map(|queue| current_settings(view, queue)).collect(),
-        more: names.len() > limit,
+        more: names.len() > queues.len(),
+        queues,
     }
 }
 

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::authorization::Authorizer;
 use super::command_context::CommandContext;
-use crate::api::convert::responses;
+use crate::api::convert::response_budget::{Detail, ResponseBudget};
 use crate::api::convert::translator::Translator;
 use crate::api::wire::reason::Reason;
 use crate::api::wire::status::{to_status, unexpected_outcome};
@@ -20,7 +20,7 @@ use crate::diagnostics::worker_roster::RosterCache;
 use crate::node::Node;
 use crate::proto::durable::{WriteRecords, command::Kind};
 use crate::proto::v1alpha1::Task;
-use crate::queue::Outcome;
+use crate::queue::{Outcome, TaskRow};
 
 /// The maximum number of concurrent list calls; further calls wait. Each holds a page of up to 4 MiB.
 const MAX_CONCURRENT_LISTS: usize = 8;
@@ -33,6 +33,8 @@ pub struct Backend {
     pub permits: Arc<Authorizer>,
     /// Translates requests, using the configured defaults and limits.
     pub translator: Translator,
+    /// The maximum size of a request, in bytes.
+    pub max_message: usize,
     /// How long responses to calls with an idempotency key are retained.
     pub idempotency_window: Duration,
     /// How long archived tasks are retained unless their queue overrides it; `None` means indefinitely.
@@ -58,6 +60,7 @@ impl Backend {
             node: permits.node.clone(),
             permits,
             translator,
+            max_message: config.max_message,
             idempotency_window: config.idempotency_window,
             archive_retention: config.archive_retention,
             webhook: Webhook::of(config),
@@ -85,7 +88,7 @@ impl Backend {
         }
     }
 
-    /// Binds a command to its context and proposes it.
+    /// Binds a command to its context and proposes it. The payloads of the outcome are not loaded.
     pub fn execute(
         &self,
         mut kind: Kind,
@@ -93,22 +96,52 @@ impl Backend {
     ) -> impl Future<Output = Result<Outcome, Status>> + use<> {
         let envelope = terms.bind_with_envelope(&mut kind);
         let outcome = self.node.execute_with_envelope(kind, envelope);
-        let node = self.node.clone();
-        async move {
-            let mut outcome = outcome.await.map_err(to_status)?;
-            node.load_payloads(&mut outcome).await.map_err(to_status)?;
-            Ok(outcome)
-        }
+        async move { outcome.await.map_err(to_status) }
     }
 
-    /// Proposes a command whose outcome is an optional task.
-    pub fn execute_for_task(
+    /// Proposes a command whose outcome is an optional task, and returns the complete task.
+    ///
+    /// # Errors
+    /// If the command fails or is rejected.
+    pub async fn execute_for_task(
         &self,
         kind: Kind,
         terms: CommandContext,
-    ) -> impl Future<Output = Result<Option<Task>, Status>> + use<> {
-        let outcome = self.execute(kind, terms);
-        async { task_from_outcome(outcome.await?) }
+    ) -> Result<Option<Task>, Status> {
+        let outcome = self.execute(kind, terms).await?;
+        self.load_task(outcome, Detail::COMPLETE).await
+    }
+
+    /// Converts the optional task of an outcome.
+    ///
+    /// # Errors
+    /// If the command was rejected, or the payload stays unreadable.
+    pub async fn load_task(
+        &self,
+        mut outcome: Outcome,
+        detail: Detail,
+    ) -> Result<Option<Task>, Status> {
+        self.load_payloads(&mut outcome, detail).await?;
+        detail.optional_task(row_from_outcome(outcome)?.as_ref())
+    }
+
+    /// Decides how much of an outcome's tasks fits into the response, and loads only those payloads.
+    ///
+    /// # Errors
+    /// If one of them stays unreadable.
+    pub async fn load_within(
+        &self,
+        outcome: &mut Outcome,
+        budget: ResponseBudget,
+    ) -> Result<Detail, Status> {
+        let detail = budget.detail(std::slice::from_ref(outcome));
+        self.load_payloads(outcome, detail).await?;
+        Ok(detail)
+    }
+
+    async fn load_payloads(&self, outcome: &mut Outcome, detail: Detail) -> Result<(), Status> {
+        let loaded = self.node.load_payloads_up_to(outcome, detail.max_payload());
+        loaded.await.map_err(to_status)
     }
 }
 
@@ -125,9 +158,17 @@ fn namespace_full(namespace: &str) -> Status {
 /// # Errors
 /// If the command was rejected.
 pub fn task_from_outcome(outcome: Outcome) -> Result<Option<Task>, Status> {
+    Detail::COMPLETE.optional_task(row_from_outcome(outcome)?.as_ref())
+}
+
+/// Extracts the row of the optional task from an outcome.
+///
+/// # Errors
+/// If the command was rejected.
+pub fn row_from_outcome(outcome: Outcome) -> Result<Option<TaskRow>, Status> {
     match outcome {
-        Outcome::Task(task) => responses::optional_task(task.as_ref()),
-        Outcome::Held(task) => responses::optional_task(Some(&task)),
+        Outcome::Task(task) => Ok(task),
+        Outcome::Held(task) => Ok(Some(task)),
         Outcome::Refused(refusal) => Err(to_status(refusal)),
         _ => Err(unexpected_outcome()),
     }

@@ -18,6 +18,7 @@ use super::command_context::CommandContext;
 use super::idempotency::{self, IdempotentRequest};
 use super::origin::CallOrigin;
 use crate::access::Caller;
+use crate::api::convert::response_budget::ResponseBudget;
 use crate::api::convert::validate::CheckResult;
 use crate::api::wire::deadline::{max_wait, parse_deadline, with_deadline};
 use crate::api::wire::status;
@@ -89,6 +90,7 @@ impl CallRunner {
             key: key.map(|key| idempotency::scope_to_caller(key, pass.caller())),
             caller: Some(pass.caller().clone()),
             seen: pass.seen.clone(),
+            budget: ResponseBudget::of_call(&origin.metadata, self.backend.max_message),
             ..CommandContext::default()
         })
     }

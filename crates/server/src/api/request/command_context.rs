@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::authorization::{CANCEL, CheckedTasks};
 use crate::access::Caller;
+use crate::api::convert::response_budget::ResponseBudget;
 use crate::node::Envelope;
 use crate::proto::durable::{
     AuditRecord, Bulk, Complete, RequestKey, Submit, Target, command::Kind,
@@ -31,6 +32,8 @@ pub struct CommandContext {
     pub caller: Option<Arc<Caller>>,
     /// The tasks that the request refers to.
     pub seen: CheckedTasks,
+    /// The size limit of the response.
+    pub budget: ResponseBudget,
 }
 
 impl CommandContext {

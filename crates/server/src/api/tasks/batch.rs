@@ -5,12 +5,12 @@ use uuid::Uuid;
 
 use super::capabilities::MAX_CAPABILITY_BYTES;
 use crate::api::convert::page_token::CLIENT_MAX_MESSAGE_BYTES;
-use crate::api::convert::responses;
+use crate::api::convert::response_budget::Detail;
 use crate::api::convert::translator::Translator;
 use crate::api::convert::validate::{self, CheckResult};
 use crate::api::request::command_context;
 use crate::api::wire::reason::reason_of;
-use crate::api::wire::status::{to_status, unexpected_outcome};
+use crate::api::wire::status::{short_message, to_status, unexpected_outcome};
 use crate::proto::{durable, v1alpha1 as api};
 use crate::queue::rules::transition;
 use crate::queue::{Completion, Outcome, Rejection, TaskRow};
@@ -98,12 +98,25 @@ pub fn tasks_from_outcome(
 /// If the whole batch was rejected.
 pub fn completions_from_outcome(
     outcome: Outcome,
+    detail: Detail,
 ) -> Result<Vec<api::CompleteTaskResponse>, Status> {
     match outcome {
-        Outcome::Completions(completions) => completions.iter().map(completion_response).collect(),
+        Outcome::Completions(completions) => {
+            let respond = |result| completion_response(result, detail);
+            completions.iter().map(respond).collect()
+        }
         Outcome::Refused(refusal) => Err(to_status(refusal)),
         _ => Err(unexpected_outcome()),
     }
+}
+
+/// The number of completions that returned no task, and may therefore have an error.
+pub fn unmatched_count(outcome: &Outcome) -> usize {
+    let Outcome::Completions(completions) = outcome else {
+        return 0;
+    };
+    let matched = completions.iter().flatten();
+    completions.len() - matched.filter(|one| one.task.is_some()).count()
 }
 
 /// The uuids of the completed tasks for which the caller was recorded as the operator.
@@ -158,7 +171,7 @@ impl RejectedCompletions {
 fn rejection_response(status: &Status) -> api::CompleteTaskResponse {
     api::CompleteTaskResponse {
         code: status.code().into(),
-        message: status.message().to_owned(),
+        message: short_message(status),
         reason: reason_of(status).to_owned(),
         ..Default::default()
     }
@@ -166,11 +179,12 @@ fn rejection_response(status: &Status) -> api::CompleteTaskResponse {
 
 fn completion_response(
     result: &Result<Completion, Rejection>,
+    detail: Detail,
 ) -> Result<api::CompleteTaskResponse, Status> {
     Ok(match result {
         Ok(completion) => api::CompleteTaskResponse {
-            task: responses::optional_task(completion.task.as_ref())?,
-            next_task: responses::optional_task(completion.next_task.as_ref())?,
+            task: detail.optional_task(completion.task.as_ref())?,
+            next_task: detail.optional_task(completion.next_task.as_ref())?,
             ..Default::default()
         },
         Err(refusal) => rejection_response(&to_status(refusal.clone())),
@@ -188,6 +202,8 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
+    use crate::api::convert::response_budget::ResponseBudget;
+    use crate::api::convert::responses;
     use crate::api::wire::json::DESCRIPTOR_POOL;
     use crate::now::Now;
     use crate::queue::base::response_size::response_bytes;
@@ -362,6 +378,68 @@ mod tests {
             message.set_field(&field, value);
         }
         message
+    }
+
+    fn row_with(payload_bytes: usize, note_bytes: usize) -> TaskRow {
+        let extras = Extras {
+            metadata: [("note".to_owned(), "n".repeat(note_bytes))].into(),
+            ..Extras::default()
+        };
+        TaskRow::Live(Arc::new(Task {
+            queue: "q".into(),
+            payload: Bytes::from(vec![7; payload_bytes]).into(),
+            extras: extras.into(),
+            ..minimal_task()
+        }))
+    }
+
+    /// The response to a batch of submits, for a generated gRPC client.
+    fn submit_response(rows: Vec<TaskRow>) -> Vec<api::Task> {
+        let outcome = Outcome::Tasks(rows);
+        let detail = ResponseBudget::default().detail(std::slice::from_ref(&outcome));
+        let response = api::SubmitTasksResponse {
+            tasks: tasks_from_outcome(outcome, |row| detail.task(row)).unwrap(),
+            ..Default::default()
+        };
+        assert!(response.encoded_len() <= 4 << 20);
+        response.tasks
+    }
+
+    #[test]
+    fn oversized_response_omits_and_flags_the_largest_payloads() {
+        let mut rows = vec![row_with(0, 1), row_with(100_000, 1)];
+        rows.extend(vec![row_with(1 << 20, 1); 998]);
+        let tasks = submit_response(rows);
+        let payloads = tasks
+            .iter()
+            .map(|it| (it.payload.len(), it.payload_omitted));
+        let mut expected = vec![(0, false), (100_000, false)];
+        expected.resize(1000, (0, true));
+        assert_eq!(Vec::from_iter(payloads), expected);
+        assert!(tasks.iter().all(|task| task.metadata["note"] == "n"));
+    }
+
+    #[test]
+    fn response_that_barely_fits_is_complete() {
+        let tasks = submit_response(vec![row_with(4000, 1); 1000]);
+        assert!(tasks.iter().all(|task| task.payload.len() == 4000));
+    }
+
+    #[test]
+    fn completions_with_large_metadata_keep_their_identity() {
+        let completion = Completion {
+            task: Some(row_with(0, 16_000)),
+            next_task: Some(row_with(10, 16_000)),
+        };
+        let outcome = Outcome::Completions(vec![Ok(completion); 200]);
+        let detail = ResponseBudget::default().detail(std::slice::from_ref(&outcome));
+        let response = api::CompleteTasksResponse {
+            results: completions_from_outcome(outcome, detail).unwrap(),
+        };
+        assert!(response.encoded_len() <= 4 << 20);
+        let next = response.results[199].next_task.as_ref().unwrap();
+        assert_eq!(next.uuid, Uuid::nil().to_string());
+        assert!(next.queue == "q" && next.payload_omitted);
     }
 
     /// A number needs no other change. A text of users must be counted, or be so short that it fits into the reserve.

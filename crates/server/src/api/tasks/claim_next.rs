@@ -77,8 +77,7 @@ impl<'a> ClaimNext<'a> {
         };
         let envelope = terms.bind_with_envelope(&mut kind);
         let outcomes = node.execute_and_claim((kind, envelope), next, &self.call);
-        let (mut outcome, (claimed, memory)) = outcomes.await.map_err(to_status)?;
-        node.load_payloads(&mut outcome).await.map_err(to_status)?;
+        let (outcome, (claimed, memory)) = outcomes.await.map_err(to_status)?;
         Ok((outcome, self.load(claimed, memory)))
     }
 

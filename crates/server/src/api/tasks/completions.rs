@@ -10,7 +10,6 @@ use super::claim_next::ClaimNext;
 use super::completion_audit::{attribute_to_caller, audit_completions};
 use crate::api::convert::key_warnings::KeyedSubmits;
 use crate::api::convert::limit_warnings::limit_warnings;
-use crate::api::convert::responses;
 use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::CallRunner;
 use crate::api::request::origin::CallOrigin;
@@ -40,10 +39,12 @@ pub async fn complete(
             .translator
             .complete(request, backend.uuid_generator())?;
         let complete = Kind::Complete(complete);
-        let keyed = KeyedSubmits::of(&complete);
-        let (outcome, claimed) = next.execute((complete, terms), &pass, claim).await?;
+        let (keyed, budget) = (KeyedSubmits::of(&complete), terms.budget);
+        let (mut outcome, claimed) = next.execute((complete, terms), &pass, claim).await?;
         let mut warnings = limit_warnings(&backend.node, &outcome, &[]);
         warnings.extend(keyed.warnings(&backend.node, &outcome));
+        let budget = budget.less_task(claimed.as_ref()).less_warnings(&warnings);
+        let detail = backend.load_within(&mut outcome, budget).await?;
         let (task, next_task) = match outcome {
             Outcome::Completed { task, next_task } => (task, next_task),
             Outcome::Refused(refusal) => return Err(to_status(refusal)),
@@ -53,8 +54,8 @@ pub async fn complete(
         let signed = signed.map(|task| task.uuid).into_iter().collect();
         audit_completions(backend, call, &origin, &pass, signed).await;
         Ok(CompleteTaskResponse {
-            task: responses::optional_task(task.as_ref())?,
-            next_task: responses::optional_task(next_task.as_ref())?,
+            task: detail.optional_task(task.as_ref())?,
+            next_task: detail.optional_task(next_task.as_ref())?,
             claimed_task: claimed.map(Box::new),
             warnings,
             ..Default::default()

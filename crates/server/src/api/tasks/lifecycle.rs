@@ -6,19 +6,19 @@ mod batches;
 use std::pin::pin;
 use std::sync::OnceLock;
 
-use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
 use super::capabilities::{Capabilities, queues_of};
 use super::claim_next::ClaimNext;
 use super::{cancel_notices, overruns, worker_identity};
 use crate::api::convert::limit_warnings::limit_warnings;
+use crate::api::convert::response_budget::Detail;
 use crate::api::convert::responses::{self, saturating_i64};
 use crate::api::convert::update_warnings::UpdateWarnings;
 use crate::api::convert::validate::{self, CheckResult};
 use crate::api::convert::{failures, translator};
 use crate::api::request::authorization::AccessControlled;
-use crate::api::request::backend::{Backend, task_from_outcome};
+use crate::api::request::backend::{Backend, row_from_outcome, task_from_outcome};
 use crate::api::request::call_runner::CallRunner;
 use crate::api::request::command_context::{self, CommandContext};
 use crate::api::request::deliveries::Deliveries;
@@ -148,6 +148,7 @@ pub async fn update(
         let terms = call.command_context(&origin, &pass, &request)?;
         let update = backend.translator.update(request)?;
         let (checks, reports_usage) = (UpdateWarnings::of(&update), !update.used.is_empty());
+        let budget = terms.budget;
         let mut update = (Kind::Update(update), terms);
         backend.node.supply_kept_priority(&mut update.0);
         let (outcome, claimed) = next.execute(update, &pass, claim).await?;
@@ -155,9 +156,16 @@ pub async fn update(
         if reports_usage {
             warnings.extend(limit_warnings(&backend.node, &outcome, &[]));
         }
+        let detail = match claimed.as_ref() {
+            None => Detail::COMPLETE,
+            claimed => {
+                let budget = budget.less_task(claimed).less_warnings(&warnings);
+                budget.detail(std::slice::from_ref(&outcome))
+            }
+        };
         Ok(UpdateTaskResponse {
             warnings,
-            task: task_from_outcome(outcome)?,
+            task: backend.load_task(outcome, detail).await?,
             claimed_task: claimed.map(Box::new),
         })
     });
@@ -169,15 +177,20 @@ pub async fn update(
 
 pub async fn extend(
     backend: &Backend,
-    request: Request<ExtendTaskRequest>,
+    mut request: Request<ExtendTaskRequest>,
     call: &CallRunner,
 ) -> Result<Response<ExtendTaskResponse>, Status> {
+    // The key's digest doesn't cover this field, because nodes of earlier versions don't know it.
+    let detail = match std::mem::take(&mut request.get_mut().omit_payload) {
+        true => Detail::NO_PAYLOADS,
+        false => Detail::COMPLETE,
+    };
     let abandoned = worker_identity::origin_with_abandoned(&request);
     let work = |request, context| {
         if let Some(origin) = &abandoned {
             worker_identity::record_abandoned(&backend.node, origin);
         }
-        extend_lease(backend, request, context)
+        extend_lease(backend, request, context, detail)
     };
     call.run_write(request, work).await
 }
@@ -186,25 +199,20 @@ async fn extend_lease(
     backend: &Backend,
     request: ExtendTaskRequest,
     terms: CommandContext,
+    detail: Detail,
 ) -> Result<ExtendTaskResponse, Status> {
     let (only_progress, attempt) = (request.only_progress, request.attempt);
     let (uuid, caller) = (validate::uuid("uuid", &request.uuid), terms.caller.clone());
     let mut extend = translator::translate_extend(request)?;
-    let task = if only_progress {
+    let outcome = if only_progress {
         command_context::bind_target(&mut extend.target, &terms.seen);
-        task_from_outcome(
-            backend
-                .node
-                .report_progress(extend)
-                .await
-                .map_err(to_status)?,
-        )?
+        let reported = backend.node.report_progress(extend);
+        reported.await.map_err(to_status)?
     } else {
         backend.node.attach_progress(&mut extend);
-        backend
-            .execute_for_task(Kind::Extend(extend), terms)
-            .await?
+        backend.execute(Kind::Extend(extend), terms).await?
     };
+    let task = backend.load_task(outcome, detail).await?;
     let exceeded_time_limit = match task {
         Some(_) => 0,
         None => overruns::exceeded_time_limit_s(backend, caller.as_deref(), uuid?, attempt)?,
@@ -226,7 +234,7 @@ pub async fn fail(
     let paused = fail.pause_limits.clone();
     let outcome = backend.execute(Kind::Fail(fail), terms).await?;
     warnings.extend(limit_warnings(&backend.node, &outcome, &paused));
-    let task = task_from_outcome(outcome)?;
+    let task = backend.load_task(outcome, Detail::COMPLETE).await?;
     let changed = task.is_some().into();
     Ok((FailTaskResponse { task, warnings }, changed))
 }
@@ -243,10 +251,8 @@ pub async fn release(
         let release = failures::translate_release(request, worker_id, &mut warnings)?;
         let outcome = backend.execute(Kind::Release(release), context).await?;
         warnings.extend(limit_warnings(&backend.node, &outcome, &[]));
-        let task = task_from_outcome(outcome)?.map(|task| Task {
-            payload: Bytes::new(),
-            ..task
-        });
+        let row = row_from_outcome(outcome)?;
+        let task = row.as_ref().map(responses::task_without_payload);
         Ok(ReleaseTaskResponse { task, warnings })
     };
     call.run_write(request, work).await

@@ -1,9 +1,13 @@
 //! A short value that replaces the caller's own payloads in the response to a submit.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use tonic::metadata::MetadataMap;
 
-use crate::proto::v1alpha1::*;
+use crate::proto::v1alpha1::SubmitTaskRequest;
+use crate::queue::{Outcome, TaskRow};
+use crate::store::rows::HashedBytes;
 
 const PLACEHOLDER_HEADER: &str = "corndogs-payload-placeholder";
 const MIN_REPLACED_BYTES: usize = 1 << 10;
@@ -29,10 +33,20 @@ impl Placeholder {
         }
     }
 
-    pub(super) fn replace_payloads(self, tasks: &mut [Task]) {
-        for (task, submitted) in tasks.iter_mut().zip(self.submitted) {
-            if submitted.len() >= MIN_REPLACED_BYTES && task.payload == submitted {
-                task.payload = self.value.clone();
+    /// Compares checksums, so that no stored payload is loaded.
+    pub(super) fn replace_payloads(self, outcome: &mut Outcome) {
+        let rows: &mut [TaskRow] = match outcome {
+            Outcome::Task(row) => row.as_mut_slice(),
+            Outcome::Held(row) => std::slice::from_mut(row),
+            Outcome::Tasks(rows) => rows.as_mut_slice(),
+            _ => return,
+        };
+        for (row, submitted) in rows.iter_mut().zip(self.submitted) {
+            if let TaskRow::Live(task) = row
+                && submitted.len() >= MIN_REPLACED_BYTES
+                && task.payload == HashedBytes::from(submitted)
+            {
+                Arc::make_mut(task).payload = self.value.clone().into();
             }
         }
     }

@@ -7,7 +7,6 @@ use uuid::Uuid;
 
 use super::submit::submit_response;
 use crate::access::RoleScope;
-use crate::api::convert::key_warnings::KeyedSubmits;
 use crate::api::convert::{responses, validate};
 use crate::api::request::authorization::OPERATE;
 use crate::api::request::backend::Backend;
@@ -31,7 +30,8 @@ pub async fn rerun(
     context: CommandContext,
 ) -> Result<(SubmitTaskResponse, i64), Status> {
     let (node, uuid) = (&backend.node, validate::uuid("uuid", &request.uuid)?);
-    let outcome = match (
+    let budget = context.budget;
+    let mut outcome = match (
         prepare(backend, uuid, request.payload, &context).await,
         &context.key,
     ) {
@@ -43,7 +43,8 @@ pub async fn rerun(
             .ok_or(error)?,
         (Err(error), None) => return Err(error),
     };
-    let response = submit_response(backend, &KeyedSubmits::default(), outcome)?;
+    let detail = backend.load_within(&mut outcome, budget).await?;
+    let response = submit_response(outcome, Vec::new(), detail)?;
     let changed = i64::from(!response.existing);
     Ok((response, changed))
 }

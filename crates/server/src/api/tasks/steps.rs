@@ -132,7 +132,7 @@ pub async fn suspend(
         .suspend(request, backend.uuid_generator())?;
     match backend.execute(Kind::Suspend(suspend), context).await? {
         Outcome::Suspension { task, steps } => Ok(SuspendTaskResponse {
-            task: Some(responses::task_to_proto(&task)?),
+            task: Some(responses::task_without_payload(&task)),
             suspended: !task.is_in_flight(),
             steps: steps.into_iter().map(step_to_proto).collect(),
         }),

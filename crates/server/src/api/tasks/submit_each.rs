@@ -1,12 +1,13 @@
 //! `SubmitEach`: independent submits that share one message and one log entry.
 
+use std::iter::zip;
 use std::pin::pin;
 
-use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
 use super::submit::submit_response;
 use crate::api::convert::key_warnings::KeyedSubmits;
+use crate::api::convert::response_budget::{Detail, ResponseBudget};
 use crate::api::convert::validate;
 use crate::api::request::authorization::AuthorizedCall;
 use crate::api::request::backend::Backend;
@@ -15,12 +16,11 @@ use crate::api::request::command_context::CommandContext;
 use crate::api::request::idempotency;
 use crate::api::request::origin::CallOrigin;
 use crate::api::wire::reason::reason_of;
-use crate::api::wire::status::{to_status, unexpected_outcome};
+use crate::api::wire::status::{short_message, to_status, unexpected_outcome};
 use crate::node::WaitTime;
 use crate::proto::durable::{Command, command::Kind};
 use crate::proto::v1alpha1::*;
-use crate::queue::base::payloads;
-use crate::queue::{Outcome, TaskRow};
+use crate::queue::Outcome;
 
 pub async fn submit(
     backend: &Backend,
@@ -42,7 +42,9 @@ pub async fn submit(
             let permits = &backend.permits;
             permits.record_rejection(call.method(), &origin, status);
         }
-        let mut responses = execute(backend, commands).await?.into_iter();
+        let budget = ResponseBudget::of_call(&origin.metadata, backend.max_message);
+        let budget = budget.less_errors(checks.len() - commands.len());
+        let mut responses = execute(backend, commands, budget).await?.into_iter();
         let mut next = || {
             responses
                 .next()
@@ -86,6 +88,7 @@ async fn to_command(
 async fn execute(
     backend: &Backend,
     commands: Vec<Command>,
+    budget: ResponseBudget,
 ) -> Result<Vec<Result<SubmitTaskResponse, Status>>, Status> {
     if commands.is_empty() {
         return Ok(Vec::new());
@@ -98,23 +101,24 @@ async fn execute(
     let keyed: Vec<_> = kinds.map(KeyedSubmits::of).collect();
     let outcomes = backend.node.execute_all(&commands);
     drop(commands);
-    let outcomes = outcomes.await.map_err(to_status)?.into_iter();
-    let respond = |(outcome, keyed)| submit_response(backend, keyed, without_payload(outcome));
-    Ok(outcomes.zip(&keyed).map(respond).collect())
+    let outcomes = outcomes.await.map_err(to_status)?;
+    let warnings: Vec<_> = zip(&keyed, &outcomes)
+        .map(|(keyed, outcome)| keyed.warnings(&backend.node, outcome))
+        .collect();
+    let rejected = outcomes
+        .iter()
+        .filter(|outcome| matches!(outcome, Outcome::Refused(_)));
+    let budget = budget.less_errors(rejected.count());
+    let budget = budget.less_warnings(warnings.iter().flatten());
+    let detail = match budget.detail(&outcomes) {
+        Detail::Identity => Detail::Identity,
+        Detail::PayloadsUpTo(_) => Detail::NO_PAYLOADS,
+    };
+    let respond = |(outcome, warnings)| submit_response(outcome, warnings, detail);
+    Ok(zip(outcomes, warnings).map(respond).collect())
 }
 
-/// Avoids reading a stored payload, which [`to_result`] would drop.
-fn without_payload(mut outcome: Outcome) -> Outcome {
-    if let Outcome::Task(Some(TaskRow::Live(task))) | Outcome::Held(TaskRow::Live(task)) =
-        &mut outcome
-        && task.payload.blob().is_some()
-    {
-        *task = payloads::strip(task);
-    }
-    outcome
-}
-
-/// Omits the payload, because existing tasks could otherwise add a gigabyte to the response.
+/// The results of this call never contain a payload, so they don't flag its absence.
 fn to_result(response: Result<SubmitTaskResponse, Status>) -> SubmitResult {
     match response {
         Ok(SubmitTaskResponse {
@@ -123,7 +127,7 @@ fn to_result(response: Result<SubmitTaskResponse, Status>) -> SubmitResult {
             warnings,
         }) => SubmitResult {
             task: task.map(|task| Task {
-                payload: Bytes::new(),
+                payload_omitted: false,
                 ..task
             }),
             existing,
@@ -132,7 +136,7 @@ fn to_result(response: Result<SubmitTaskResponse, Status>) -> SubmitResult {
         },
         Err(status) => SubmitResult {
             code: status.code().into(),
-            message: status.message().to_owned(),
+            message: short_message(&status),
             reason: reason_of(&status).to_owned(),
             ..SubmitResult::default()
         },

@@ -106,6 +106,30 @@ pub fn ellipsize(text: &str, most_bytes: usize) -> String {
     }
 }
 
+/// The maximum length of any error message that a client receives.
+pub const MAX_ERROR_BYTES: usize = 2048;
+/// How much of each end of a longer message is kept.
+const EXCERPT_BYTES: usize = 200;
+
+/// The message that a client receives. One that is too long repeats an input, so only its ends explain the error.
+pub fn short_message(status: &Status) -> String {
+    let message = status.message();
+    if message.len() <= MAX_ERROR_BYTES {
+        return message.to_owned();
+    }
+    let end = &message[message.ceil_char_boundary(message.len() - EXCERPT_BYTES)..];
+    ellipsize(message, EXCERPT_BYTES) + end
+}
+
+/// Replaces a status's message with its [`short_message`].
+pub fn with_short_message(status: Status) -> Status {
+    if status.message().len() <= MAX_ERROR_BYTES {
+        return status;
+    }
+    let metadata = status.metadata().clone();
+    Status::with_metadata(status.code(), short_message(&status), metadata)
+}
+
 /// Converts an error to the status returned to the client: `result.map_err(to_status)?`.
 pub fn to_status(error: impl GrpcError) -> Status {
     let message = error.to_string();
@@ -191,7 +215,7 @@ impl GrpcError for NodeError {
     fn code(&self) -> Code {
         match self {
             NodeError::TooLarge(_) => Code::ResourceExhausted,
-            NodeError::TooEarly(_) => Code::FailedPrecondition,
+            NodeError::TooEarly(_) | NodeError::ExceedsMemory(_) => Code::FailedPrecondition,
             NodeError::Unavailable(_) | NodeError::DiskFull(_) | NodeError::AwaitsSpace(_) => {
                 Code::Unavailable
             }
@@ -205,7 +229,7 @@ impl GrpcError for NodeError {
             NodeError::TooLarge(_) => Some(Reason::MessageTooLarge),
             NodeError::TooEarly(_) => Some(Reason::ClusterVersion),
             NodeError::DiskFull(_) | NodeError::AwaitsSpace(_) => Some(Reason::DiskFull),
-            NodeError::Unavailable(_) | NodeError::Unknown(_) => None,
+            NodeError::Unavailable(_) | NodeError::ExceedsMemory(_) | NodeError::Unknown(_) => None,
         }
     }
 }
@@ -225,4 +249,22 @@ pub fn unexpected_outcome() -> Status {
     Status::internal(
         "internal error: the state machine returned the outcome of a different command",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::wire::reason::reason_of;
+
+    #[test]
+    fn long_message_keeps_its_ends_its_code_and_its_reason() {
+        let message = format!("unknown field '{}' at line 1", "é".repeat(100_000));
+        let status = Reason::UnknownField.attach(Status::invalid_argument(message));
+        let short = with_short_message(status);
+        let message = short.message();
+        assert!(message.len() < 500, "{message}");
+        assert!(message.starts_with("unknown field 'é") && message.ends_with("é' at line 1"));
+        assert_eq!(short.code(), Code::InvalidArgument);
+        assert_eq!(reason_of(&short), "unknown_field");
+    }
 }

@@ -34,11 +34,15 @@ pub async fn complete_batch(
         let mut batch = translator.complete_tasks(request, backend.uuid_generator())?;
         withheld.make_unmatchable(&mut batch);
         let terms = CommandContext { seen, ..terms };
-        let outcome = backend.execute(Kind::CompleteTasks(batch), terms).await?;
+        let budget = terms.budget;
+        let mut outcome = backend.execute(Kind::CompleteTasks(batch), terms).await?;
         let signed = batch::attributed_uuids(&outcome);
         audit_completions(backend, call, &origin, &pass, signed).await;
         let warnings = batch_warnings(&backend.node, &outcome);
-        let mut results = batch::completions_from_outcome(outcome)?;
+        let budget = budget.less_warnings(warnings.iter().flatten());
+        let budget = budget.less_errors(batch::unmatched_count(&outcome));
+        let detail = backend.load_within(&mut outcome, budget).await?;
+        let mut results = batch::completions_from_outcome(outcome, detail)?;
         for (result, warnings) in results.iter_mut().zip(warnings) {
             result.warnings = warnings;
         }

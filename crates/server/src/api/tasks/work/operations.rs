@@ -19,7 +19,7 @@ use crate::api::request::authorization::CheckedTasks;
 use crate::api::request::command_context::CommandContext;
 use crate::api::request::idempotency::{self, IdempotentRequest};
 use crate::api::wire::reason::{Reason, reason_of};
-use crate::api::wire::status::{InvalidField, to_status, unexpected_outcome};
+use crate::api::wire::status::{InvalidField, short_message, to_status, unexpected_outcome};
 use crate::node::Node;
 use crate::node::NodeError;
 use crate::proto::durable::{
@@ -369,7 +369,7 @@ pub fn error_response(id: i64, status: &Status) -> WorkAnswer {
     WorkAnswer {
         id,
         code: status.code().into(),
-        message: status.message().to_owned(),
+        message: short_message(status),
         reason: reason_of(status).to_owned(),
         ..Default::default()
     }

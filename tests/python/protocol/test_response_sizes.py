@@ -1,0 +1,71 @@
+"""Responses stay small, whatever the size of the stored tasks or of an invalid input."""
+
+import base64
+import json
+import sys
+import urllib.error
+import urllib.request
+
+import grpc
+import pytest
+from servers import PATIENCE, ROOT
+
+sys.path.append(str(ROOT / "clients" / "python"))
+
+from corndogs_client._proto import corndogs_pb2 as pb
+
+SERVICE = "/corndogs.v1alpha1.CorndogsService"
+MIB = 1 << 20
+PAYLOAD = base64.b64encode(b"p" * 50_000).decode()
+
+
+def post(server, method, **fields):
+    url = f"http://127.0.0.1:{server.port}{SERVICE}/{method}"
+    request = urllib.request.Request(url, json.dumps(fields).encode(), {"content-type": "application/json"})
+    with urllib.request.urlopen(request, timeout=PATIENCE) as response:
+        return json.load(response)
+
+
+def test_duplicates_omit_their_payloads_for_every_caller(server):
+    stored = post(server, "SubmitTask", queue="q", uniqueKey="k", payload=PAYLOAD)["task"]["uuid"]
+
+    tasks = [{"queue": "q", "payload": "bmV3"}, {"queue": "q"}, *998 * [{"queue": "q", "uniqueKey": "k"}]]
+    returned = post(server, "SubmitTasks", tasks=tasks)["tasks"]
+    assert sum(len(task.get("payload", "")) for task in returned) == 4
+    assert [task.get("payloadOmitted", False) for task in returned] == [False, False, *998 * [True]]
+    assert {task["uuid"] for task in returned[2:]} == {stored}
+
+    request = pb.SubmitTasksRequest(tasks=1000 * [pb.SubmitTaskRequest(queue="q", unique_key="k")])
+    for agent in ("generated", "corndogs-python"):
+        with grpc.insecure_channel(f"127.0.0.1:{server.port}", [("grpc.primary_user_agent", agent)]) as channel:
+            call = channel.unary_unary(f"{SERVICE}/SubmitTasks")
+            # The second call is a retry, which the idempotency record answers.
+            for _ in range(2):
+                response = call(request.SerializeToString(), metadata=[("idempotency-key", agent)], timeout=PATIENCE)
+                returned = pb.SubmitTasksResponse.FromString(response).tasks
+                assert [(task.uuid, task.payload, task.payload_omitted) for task in returned] == 1000 * [(stored, b"", True)]
+    assert post(server, "GetTask", uuid=stored)["task"]["payload"] == PAYLOAD
+
+
+def test_http_returns_the_payloads_of_a_large_request(server):
+    returned = post(server, "SubmitTasks", tasks=100 * [{"queue": "q", "payload": PAYLOAD}])["tasks"]
+    assert sum(task["payload"] == PAYLOAD for task in returned) == 100
+
+
+def test_a_heartbeat_omits_the_payload_only_on_request(server):
+    post(server, "SubmitTask", queue="q", payload=PAYLOAD)
+    lease = {"uuid": post(server, "GetNextTask", queue="q")["task"]["uuid"], "attempt": 1}
+    assert post(server, "ExtendTask", **lease)["task"]["payload"] == PAYLOAD
+    for fields in ({}, {"onlyProgress": True, "progress": {"done": 1}}):
+        task = post(server, "ExtendTask", **lease, **fields, omitPayload=True)["task"]
+        assert ("payload" in task, task["payloadOmitted"]) == (False, True)
+
+
+@pytest.mark.parametrize("fields", [{"x" * MIB: 1}, {"uniqueMode": "x" * MIB}, {"keepResult": "x" * MIB}])
+def test_an_error_repeats_only_an_excerpt_of_the_input(server, fields):
+    with pytest.raises(urllib.error.HTTPError) as raised:
+        post(server, "SubmitTask", **fields)
+    error = json.load(raised.value)
+    assert error["code"] == "invalid_argument"
+    assert len(error["message"]) < 500
+    assert "xxx" in error["message"]
