@@ -195,7 +195,7 @@ impl Server {
                 }
                 Ok(())
             }),
-            21 => check_read(request, |request| {
+            21 => check_read(request, |request: api::GetQueueFiguresRequest| {
                 let (asked, limit) = stats::parse_queues_request(&request, self.now_ns)?;
                 let (window, _) = asked.resolve(view);
                 assert!(window.begin_ns() <= window.end_ns());
