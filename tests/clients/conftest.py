@@ -18,7 +18,7 @@ from harness import Trial  # noqa: E402
 from servers import Server  # noqa: E402
 
 AT_ONCE = 8
-# Each row leaves a queue behind. With a thousand of them, a busy debug server pauses for longer than the rows' leases allow.
+# Each row leaves a queue behind, which the incident check examines. New servers keep that work from slowing the later rows.
 ROWS_PER_SERVER = 100
 
 

@@ -5,6 +5,7 @@
 
 mod cluster_name;
 mod log_format;
+mod memory_limit;
 mod node_id;
 mod notifications;
 mod options;
@@ -17,6 +18,7 @@ mod tests;
 pub mod time_parser;
 mod tls;
 pub mod toml_text;
+pub(crate) mod typos;
 mod url_template;
 pub mod value;
 mod warnings;

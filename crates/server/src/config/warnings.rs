@@ -4,6 +4,7 @@
 use super::Config;
 use super::options::{ConfigOption, OPTIONS};
 use super::origin::{CONFIG_ENV_VAR, ConfigError, DEFAULTS_ENV_VAR};
+use super::typos;
 
 const ENV_PREFIX: &str = "CORNDOGS_";
 const SUGGESTION: &str = "did you mean";
@@ -110,8 +111,7 @@ fn find_near_miss<'a>(name: &str, known: &'a [String]) -> Option<&'a String> {
         } else {
             2
         };
-        let typos = strsim::osa_distance(&typed, &wanted);
-        (typos <= limit).then_some((typos, candidate))
+        Some((typos::count(&typed, &wanted, limit)?, candidate))
     });
     close.min().map(|(_, candidate)| candidate)
 }
