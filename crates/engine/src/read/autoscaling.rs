@@ -36,11 +36,17 @@ pub struct WorkerPool {
 }
 
 impl WorkerPool {
-    /// Returns how many workers are needed now.
+    /// Returns how many workers are needed now. `since_ns` is the earliest [`WorkerPool::waiting_since_ns`] of the queues,
+    /// which doesn't affect whether the result is zero.
     ///
     /// # Errors
     /// If the view can't be read.
-    pub fn desired_workers(&self, view: &dyn View, now: Now) -> Result<u64, StoreError> {
+    pub fn desired_workers(
+        &self,
+        view: &dyn View,
+        now: Now,
+        since_ns: Option<i64>,
+    ) -> Result<u64, StoreError> {
         let (mut in_flight, mut waiting) = (0, 0);
         // The remaining capacity of the limits that these queues share.
         let mut shared = BTreeMap::new();
@@ -57,10 +63,9 @@ impl WorkerPool {
             let here = fitting.soon.min(worker_capacity(view, queue));
             waiting += self.cap_by_limits(view, now, queue, here, &mut shared)?;
         }
-        let age_ns = match (self.max_age_ns, waiting) {
-            (0, _) | (_, 0) => 0,
-            _ => self.oldest_age_ns(view, now)?,
-        };
+        let now_ns = now.wall_ns.max(view.header().now.wall_ns);
+        let since_ns = since_ns.filter(|_| waiting > 0).unwrap_or(now_ns);
+        let age_ns = now_ns.saturating_sub(since_ns).max(0).unsigned_abs();
         let running = self
             .max_occupied
             .map_or(in_flight, |slots| slots.min(in_flight));
@@ -115,24 +120,28 @@ impl WorkerPool {
         in_flight.saturating_add(jobs).div_ceil(self.jobs.max(1))
     }
 
-    /// How long the oldest claimable task has been waiting.
-    fn oldest_age_ns(&self, view: &dyn View, now: Now) -> Result<u64, StoreError> {
-        let now_ns = now.wall_ns.max(view.header().now.wall_ns);
-        let mut since_ns = now_ns;
-        let is_open = |queue: &&String| !view.controls().is_state_paused(queue, &self.state);
-        for queue in self.queues.iter().filter(is_open) {
-            let mut looks = MAX_PRIORITIES;
-            let is_unpaused = |task: &Task| view.controls().function_pause(task).is_none();
-            let found = longest_wait::of_lane(view, (queue, &self.state), &mut looks, is_unpaused)?;
-            since_ns = since_ns.min(found.unwrap_or(now_ns));
-            // Many paused tasks can hide the others of their priority.
-            if view.controls().pauses_functions(queue)
-                && let Some(next) = view.first_ready(queue, &self.state)?
-            {
-                since_ns = since_ns.min(next.waiting_since_ns());
-            }
+    /// When the longest wait of a queue's claimable tasks began; `None` if there is none, or the pool ignores age.
+    ///
+    /// # Errors
+    /// If the view can't be read.
+    pub fn waiting_since_ns(
+        &self,
+        view: &dyn View,
+        queue: &str,
+    ) -> Result<Option<i64>, StoreError> {
+        if self.max_age_ns == 0 || view.controls().is_state_paused(queue, &self.state) {
+            return Ok(None);
         }
-        Ok(now_ns.saturating_sub(since_ns).unsigned_abs())
+        let mut looks = MAX_PRIORITIES;
+        let is_unpaused = |task: &Task| view.controls().function_pause(task).is_none();
+        let found = longest_wait::of_lane(view, (queue, &self.state), &mut looks, is_unpaused)?;
+        // Many paused tasks can hide the others of their priority.
+        let next = match view.controls().pauses_functions(queue) {
+            true => view.first_ready(queue, &self.state)?,
+            false => None,
+        };
+        let next = next.map(|task| task.waiting_since_ns());
+        Ok(found.into_iter().chain(next).min())
     }
 }
 

@@ -15,7 +15,7 @@ use crate::queue::steps::save::find_recipient;
 use crate::queue::workflows::links;
 use crate::store::claim_wakeups::Lane;
 use crate::store::controls::UsageScope;
-use crate::store::rows::{Costs, Extras, Name, Task, group_key};
+use crate::store::rows::{ClaimOrder, Costs, Extras, Name, Task, group_key};
 use crate::store::{StoreError, View, limit_capacity};
 
 type Result<T = ()> = std::result::Result<T, StoreError>;
@@ -42,6 +42,8 @@ pub struct Forecast<'a, V> {
     resolved: BTreeMap<Uuid, u64>,
     /// The states with waiting claims, in the queues whose stages compete for a limit.
     awaited: &'a AwaitedStates,
+    /// The earliest task in those states, for each queue that has been examined.
+    earliest: BTreeMap<Name, Option<(ClaimOrder, &'a String)>>,
 }
 
 impl<'a, V: View> Forecast<'a, V> {
@@ -55,6 +57,7 @@ impl<'a, V: View> Forecast<'a, V> {
             lanes: BTreeMap::new(),
             taken: BTreeMap::new(),
             resolved: BTreeMap::new(),
+            earliest: BTreeMap::new(),
         }
     }
 
@@ -268,17 +271,23 @@ impl<'a, V: View> Forecast<'a, V> {
     }
 
     /// The stage that gets the capacity of a lease, and whether the task itself takes it there after its move.
-    fn next_stage(&self, task: &Task, moved_to: Option<&str>) -> Result<(Name, bool)> {
-        let mut firsts = Vec::new();
-        let awaited = self.awaited.get(&task.queue).into_iter().flatten();
-        for state in awaited.filter(|it| !self.view.controls().is_state_paused(&task.queue, it)) {
-            let first = self.view.next_waiting(&task.queue, state, None)?;
-            firsts.extend(first.map(|first| (first.claim_order(), state, false)));
-            if moved_to == Some(state) {
-                firsts.push((task.claim_order(), state, true));
+    fn next_stage(&mut self, task: &Task, moved_to: Option<&str>) -> Result<(Name, bool)> {
+        let (view, awaited, queue) = (self.view, self.awaited, &task.queue);
+        let awaited = awaited.get(queue).into_iter().flatten();
+        let mut awaited = awaited.filter(|it| !view.controls().is_state_paused(queue, it));
+        if !self.earliest.contains_key(queue) {
+            let mut firsts = Vec::new();
+            for state in awaited.clone() {
+                let first = view.next_waiting(queue, state, None)?;
+                firsts.extend(first.map(|first| (first.claim_order(), state)));
             }
+            self.earliest
+                .insert(queue.clone(), firsts.into_iter().min());
         }
-        Ok(match firsts.into_iter().min() {
+        let first = self.earliest[queue].map(|(order, state)| (order, state, false));
+        let heir = awaited.find(|state| moved_to == Some(state.as_str()));
+        let heir = heir.map(|state| (task.claim_order(), state, true));
+        Ok(match first.into_iter().chain(heir).min() {
             Some((_, state, is_heir)) => (state.as_str().into(), is_heir),
             None => (task.auto_target_state.clone(), false),
         })

@@ -10,9 +10,7 @@ use crate::queue::TaskRow;
 use crate::queue::base::payloads::{self, PayloadBudget};
 use crate::queue::workflows::joins::PartStatus;
 use crate::queue::workflows::links::{join_links, linked_join};
-use crate::store::rows::{
-    DEAD, Direction, IfPartFails, Name, StepSource, Task, TaskCondition, TaskList,
-};
+use crate::store::rows::{Direction, IfPartFails, Name, StepSource, Task, TaskCondition, TaskList};
 use crate::store::stats::{Histogram, Resolution, Subject, SubjectKind};
 use crate::store::{StoreError, View};
 
@@ -140,18 +138,6 @@ impl WorkerLiveness {
     }
 }
 
-/// The queues and states in which workers hold tasks.
-pub fn in_flight_lanes(view: &dyn View) -> Vec<(Name, Name)> {
-    let queues = view.counts().queues().iter();
-    let busy = queues.filter(|(_, counts)| counts.in_flight > 0);
-    let lanes = busy.flat_map(|(queue, counts)| {
-        let states = counts.states.iter();
-        let held = states.filter(|(_, count)| count.in_flight > 0);
-        held.map(|(state, _)| (queue.clone(), state.clone()))
-    });
-    lanes.collect()
-}
-
 /// Returns the tasks of a queue and state whose workers are unresponsive, each with the time when its worker was last
 /// seen. The tasks have no payloads.
 ///
@@ -235,24 +221,20 @@ pub fn find_run_blocker(
     let Some(counts) = view.counts().runs().get(run) else {
         return Ok(None);
     };
-    let (mut in_flight, mut claimable, mut dead) = (0, 0, 0);
-    for (_, state, count) in counts.lanes() {
-        in_flight += count.in_flight;
-        match *state == *DEAD {
-            true => dead += count.reported(DEAD).claimable(),
-            false => claimable += count.claimable(),
-        }
-    }
-    if counts.unfinished == 0 || claimable > 0 || in_flight > missed {
+    if counts.unfinished == 0 || counts.claimable() > 0 || counts.in_flight > missed {
         return Ok(None);
     }
-    if in_flight > 0 {
+    if counts.in_flight > 0 {
         return Ok(Some(RunBlocker::Missed));
     }
-    let has_joins = counts
-        .lanes()
-        .any(|(queue, ..)| view.counts().all_blocked().get(queue).is_some());
-    if dead == 0 && !has_joins {
+    let blocked = view.counts().all_blocked();
+    let has_joins = || {
+        !blocked.is_empty()
+            && counts
+                .lanes()
+                .any(|(queue, ..)| blocked.get(queue).is_some())
+    };
+    if counts.live == counts.unfinished && !has_joins() {
         return Ok(None);
     }
     let list = TaskList::Run { run };

@@ -14,7 +14,7 @@ use crate::queue::handlers::holds;
 use crate::queue::limits::queue_limits;
 use crate::store::controls::UsageScope;
 use crate::store::rows::{Direction, Status, Statuses, Task, TaskCondition, group_key};
-use crate::store::stats::{Event, SubjectKind};
+use crate::store::stats::Event;
 use crate::store::{StoreError, View, limit_capacity, usage};
 
 /// The maximum number of tasks that are counted ahead of a task.
@@ -26,6 +26,8 @@ const MAX_LISTED_PARTS: usize = 3;
 /// How much is searched for the holder of an ordering key, which has no index.
 const HOLDER_PAGES: usize = 16;
 const HOLDER_PAGE_TASKS: usize = 64;
+/// The maximum number of holds that are searched for the one that blocks a task.
+const MAX_EXAMINED_HOLDS: usize = 10_000;
 
 /// The reasons why a waiting task is not claimed. Once none applies, the next claim of its queue and state gets the
 /// task.
@@ -127,7 +129,7 @@ fn find_hung_handler(view: &dyn View, task: &Task, waits: &WaitReasons) -> Optio
                 .iter()
                 .any(|(scope, key)| usage::is_used_by_hold(view.controls(), hold, scope, key))
     };
-    let mut all = view.controls().holds().iter();
+    let mut all = view.controls().holds().iter().take(MAX_EXAMINED_HOLDS);
     let (name, hold) = all.find(|(_, hold)| !hold.is_keyless && blocks_task(hold))?;
     Some(HungHandler {
         uuid: holds::task_of(name).to_owned(),
@@ -294,11 +296,7 @@ fn claims_in_last_hour(view: &dyn View, task: &Task, now: Now) -> u64 {
     let figures = view.stats();
     let since_ns = now.wall_ns.saturating_sub(HOUR_NS);
     let window = figures.window(since_ns, now.wall_ns, now.wall_ns, None);
-    let lines = figures.rows_in(window);
-    let ours = lines.filter(|(_, subject, _)| {
-        subject.kind == SubjectKind::Lane
-            && subject.queue == task.queue
-            && subject.state == task.current_state
-    });
+    let lines = figures.lane_rows(window, &task.queue).into_iter();
+    let ours = lines.filter(|(_, subject, _)| subject.state == task.current_state);
     ours.map(|(_, _, cell)| cell.count(Event::Claimed)).sum()
 }

@@ -2,5 +2,6 @@
 
 pub mod error_causes;
 pub mod failure_counts;
+mod in_flight_lanes;
 pub mod incident_log;
 pub mod worker_roster;

@@ -12,9 +12,11 @@ use crate::store::{StoreError, View};
 
 /// How many lanes of an ordered queue are examined for a count.
 const MAX_EXAMINED: usize = 1000;
+/// How many lanes are counted without reading their tasks.
+const MAX_COUNTED: usize = 10_000;
 
 /// The number of waiting tasks that each paused function of a queue blocks. This is a lower bound, because a task from
-/// before the pause counts only once a claim has passed it.
+/// before the pause counts only once a claim has passed it, and only the first lanes of a queue with very many count.
 ///
 /// # Errors
 /// If the view can't be read.
@@ -28,7 +30,8 @@ pub fn waiting<'a>(view: &'a dyn View, queue: &str) -> Result<BTreeMap<&'a str, 
         false => waiting_in_order(view, queue)?,
     };
     let groups = view.counts().groups().queue(queue);
-    for (state, group, count) in groups.into_iter().flat_map(|groups| groups.lanes()) {
+    let lanes = groups.into_iter().flat_map(|groups| groups.lanes());
+    for (state, group, count) in lanes.take(MAX_COUNTED) {
         if let Some(function) = group_key::function_of(group).filter(|_| **state != *DEAD) {
             *by_lane.entry(function).or_default() += count.claimable();
         }
@@ -45,7 +48,7 @@ fn waiting_in_order(view: &dyn View, queue: &str) -> Result<BTreeMap<u128, u64>,
     let (mut tasks, mut budget) = (BTreeMap::new(), PayloadBudget::for_read());
     let mut left = MAX_EXAMINED;
     let states = view.counts().queue(queue).into_iter();
-    for (state, _) in states.flat_map(|counts| counts.states.iter()) {
+    for (state, _) in states.flat_map(|counts| counts.states.iter().take(MAX_EXAMINED)) {
         let mut after = None;
         while left > 0
             && **state != *DEAD

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::read::delay_analysis::{self, DelayAnalysis};
 use crate::store::View;
 use crate::store::rows::Name;
-use crate::store::stats::{Event, Resolution, SlotKey, StatsCell, SubjectKind};
+use crate::store::stats::{Event, Resolution, SlotKey, StatsCell};
 
 const HOUR_NS: i64 = 3_600_000_000_000;
 
@@ -21,33 +21,22 @@ pub struct QueueHistory<'a> {
 }
 
 impl<'a> QueueHistory<'a> {
-    /// Reads the histories of several queues in one pass.
-    pub fn read(
-        view: &'a dyn View,
-        queues: impl Iterator<Item = &'a str>,
-        now_ns: i64,
-    ) -> BTreeMap<&'a str, Self> {
+    /// Reads the history of one queue.
+    pub fn read(view: &'a dyn View, queue: &'a str, now_ns: i64) -> Self {
         let windows = [Resolution::Hour, Resolution::Minute]
             .map(|resolution| view.stats().window(0, now_ns, now_ns, Some(resolution)));
-        let empty = |queue| Self {
-            queue,
-            lanes: BTreeMap::new(),
-            minutes_since_ns: Resolution::Hour.slot_of(windows[1].begin_ns()).end_ns(),
-            now_ns,
-        };
-        let mut all: BTreeMap<_, _> = queues.map(|queue| (queue, empty(queue))).collect();
-        if all.is_empty() {
-            return all;
-        }
-        for (slot, lane, cell) in windows.iter().flat_map(|it| view.stats().rows_in(*it)) {
-            if lane.kind == SubjectKind::Lane
-                && let Some(history) = all.get_mut(&*lane.queue)
-            {
-                let rows = history.lanes.entry(&lane.state).or_default();
-                rows.push((slot, cell));
+        let mut lanes: BTreeMap<&'a Name, Vec<Row<'a>>> = BTreeMap::new();
+        for window in windows {
+            for (slot, lane, cell) in view.stats().lane_rows(window, queue) {
+                lanes.entry(&lane.state).or_default().push((slot, cell));
             }
         }
-        all
+        Self {
+            queue,
+            lanes,
+            minutes_since_ns: Resolution::Hour.slot_of(windows[1].begin_ns()).end_ns(),
+            now_ns,
+        }
     }
 
     pub(super) fn rows(&self, state: &Name) -> impl Iterator<Item = Row<'a>> {

@@ -7,10 +7,12 @@ mod history;
 pub mod loops;
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use super::intended_waits::IntendedWaits;
 use super::lane_heads::{self, MAX_PRIORITIES};
 use super::longest_wait;
+use super::overview::QueueSummary;
 use crate::store::rows::{DEAD, Name};
 use crate::store::{StoreError, View};
 pub use history::QueueHistory;
@@ -49,16 +51,23 @@ pub enum Intent {
 pub fn of_queue(
     view: &dyn View,
     intended: &IntendedWaits,
-    (queue, history): (&str, &QueueHistory),
+    (summary, history): (&QueueSummary, &QueueHistory),
     now_ns: i64,
 ) -> Result<Vec<StageWait>, StoreError> {
+    let queue = &*summary.name;
+    let claimable = |state: &Name| view.counts().claimable(queue, state);
     let counts = view.counts().queue(queue).into_iter();
-    let waiting = counts.flat_map(|counts| counts.states.iter());
-    let waiting = waiting.map(|(state, count)| (state, count.claimable()));
-    let idle = history.claimed_states().map(|state| (state, 0));
-    let idle = idle.filter(|(state, _)| view.counts().claimable(queue, state) == 0);
-    let states = waiting.filter(|(_, tasks)| *tasks > 0).chain(idle);
-    let mut states: Vec<_> = states.filter(|(state, _)| ***state != *DEAD).collect();
+    let examined = counts.flat_map(lane_heads::examined_states);
+    let waiting = examined
+        .map(|(state, _)| state)
+        .chain(&summary.waiting_states);
+    let waiting = waiting.map(|state| (state, claimable(state)));
+    let mut states: BTreeMap<&Name, u64> = waiting.filter(|(_, tasks)| *tasks > 0).collect();
+    for state in history.claimed_states() {
+        states.insert(state, claimable(state));
+    }
+    states.retain(|state, _| ***state != *DEAD);
+    let mut states = Vec::from_iter(states);
     states.sort_by_cached_key(|(state, tasks)| {
         let has_backlog = *tasks > 0 && intended.is_claimed(queue, state);
         (

@@ -1,6 +1,7 @@
 //! The decoded holds of `queue::handlers::holds`, and their indexes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use uuid::Uuid;
 
@@ -40,6 +41,12 @@ impl Holds {
     /// All holds.
     pub fn iter(&self) -> impl Iterator<Item = (&Name, &Hold)> {
         self.all.iter()
+    }
+
+    /// The hold that follows a name.
+    pub fn next_after(&self, name: &Name) -> Option<(&Name, &Hold)> {
+        let later = (Bound::Excluded(name), Bound::Unbounded);
+        self.all.range::<Name, _>(later).next()
     }
 
     /// The names of those that have expired at this steady time.

@@ -15,6 +15,7 @@ use crate::api::request::authorization::{MONITOR, READ};
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::diagnostics::worker_roster::{DISCONNECTED, Roster};
+use crate::node::TimeSlice;
 use crate::proto::v1alpha1::{
     ConnectedWorker, ListConnectedWorkersRequest, ListConnectedWorkersResponse,
 };
@@ -58,8 +59,9 @@ pub async fn list(
         read_at: roster.read_at,
         ..ListConnectedWorkersResponse::default()
     };
-    let mut bytes = 0;
+    let (mut bytes, mut slice) = (0, TimeSlice::start());
     for worker in &roster.workers {
+        slice.step().await;
         if !worker.name.contains(&request.search) || !worker.queues.iter().any(is_selected) {
             continue;
         }

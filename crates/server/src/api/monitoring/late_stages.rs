@@ -31,40 +31,38 @@ pub struct LateStage {
     pub looping: Option<(Uuid, usize)>,
 }
 
-/// The late stages of each late queue that has other states than the default. The longest wait comes first.
+/// The late stages of a late queue that has other states than the default. The longest wait comes first. `stored` caches
+/// the stored incidents for the next queue.
 pub fn read(
     view: &dyn View,
     intended: &IntendedWaits,
-    (queues, roster): (&[QueueSummary], &Roster),
+    (queue, roster): (&QueueSummary, &Roster),
+    stored: &mut Option<Vec<Entry>>,
     now_ns: i64,
-) -> Result<BTreeMap<Name, Vec<LateStage>>, StoreError> {
-    let is_pipeline = |queue: &&QueueSummary| {
-        queue.late.is_some()
-            && (queue.waiting_states.iter().any(|it| is_custom_state(it))
-                || view.controls().pauses_states(&queue.name)
-                || queue.activity.has_custom_states
-                    && intended.claimed_states(&queue.name).any(is_custom_state))
-    };
-    let queues: Vec<_> = queues.iter().filter(is_pipeline).collect();
-    if queues.is_empty() {
-        return Ok(BTreeMap::new());
+) -> Result<Vec<LateStage>, StoreError> {
+    let is_late_pipeline = queue.late.is_some()
+        && (queue.waiting_states.iter().any(|it| is_custom_state(it))
+            || view.controls().pauses_states(&queue.name)
+            || queue.activity.has_custom_states
+                && intended.claimed_states(&queue.name).any(is_custom_state));
+    if !is_late_pipeline {
+        return Ok(Vec::new());
     }
-    let histories = QueueHistory::read(view, queues.iter().map(|it| &*it.name), now_ns);
-    let stored = IncidentLog::read(view, now_ns)?.entries;
-    let late = queues.into_iter().map(|queue| {
-        let history = &histories[&*queue.name];
-        let mut stages = stage_waits::of_queue(view, intended, (&queue.name, history), now_ns)?;
-        let diverted = diversions(&stages, history, (&queue.name, roster), &stored);
-        stages.retain(|it| {
-            it.since_ns
-                .is_some_and(|at_ns| now_ns - at_ns >= queue.late_after_ns())
-        });
-        stages.sort_by_key(|stage| stage.since_ns);
-        let late = stages.iter().map(|stage| {
-            let instead_of = diverted.get(&stage.state).cloned();
-            examine(view, intended, (queue, history), stage, instead_of)
-        });
-        Ok((queue.name.clone(), late.collect::<Result<_, StoreError>>()?))
+    if stored.is_none() {
+        *stored = Some(IncidentLog::read(view, now_ns)?.entries);
+    }
+    let stored = stored.as_deref().unwrap_or_default();
+    let history = &QueueHistory::read(view, &queue.name, now_ns);
+    let mut stages = stage_waits::of_queue(view, intended, (queue, history), now_ns)?;
+    let diverted = diversions(&stages, history, (&queue.name, roster), stored);
+    stages.retain(|it| {
+        it.since_ns
+            .is_some_and(|at_ns| now_ns - at_ns >= queue.late_after_ns())
+    });
+    stages.sort_by_key(|stage| stage.since_ns);
+    let late = stages.iter().map(|stage| {
+        let instead_of = diverted.get(&stage.state).cloned();
+        examine(view, intended, (queue, history), stage, instead_of)
     });
     late.collect()
 }

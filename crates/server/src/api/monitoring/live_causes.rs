@@ -53,24 +53,24 @@ pub async fn list(
 ) -> Result<ListCausesResponse, Status> {
     validate::name("queue", &request.queue)?;
     validate::message("cause", request.cause.as_deref().unwrap_or_default())?;
-    let most = match request.page_size {
-        0 => DEFAULT_CAUSES,
-        size => {
-            validate::batch("page_size", size)?;
-            size.unsigned_abs() as usize
-        }
-    };
+    let most = parse_page_size(request.page_size)?;
     let filters = filters_of(&request);
-    let (method, given) = &token_scope(&request, filters.as_ref());
-    let after = page_token::decode("page_token", method, given, &request.page_token)?;
+    let (method, given) = token_scope(&request, filters.as_ref());
+    let after = page_token::decode("page_token", &method, &given, &request.page_token)?;
     // A linearizable read brings the local state, and therefore the counts, up to date.
     backend.node.read(|_| Ok(())).await.map_err(to_status)?;
     let read_at = backend.node.clock().now().wall_ns;
-    let sees = |queue: &str| {
-        (request.queue.is_empty() || *queue == *request.queue)
+    let only_queue = request.queue.clone();
+    let sees = move |queue: &str| {
+        (only_queue.is_empty() || *queue == *only_queue)
             && caller.has_role(READ, RoleScope::Queue(queue))
     };
-    let answer = |book: &FailureTable| {
+    let matching = match &filters {
+        Some(filters) => Some(count_matching(backend, &request, filters, &sees).await?),
+        None => None,
+    };
+    let capabilities = capabilities::of_filters(&backend.node);
+    let answer = move |book: &FailureTable| {
         let mut causes: Vec<_> = book
             .causes()
             .filter(|(cause, _)| request.cause.as_ref().is_none_or(|only| ***cause == **only))
@@ -89,7 +89,7 @@ pub async fn list(
         let last = last.filter(|_| causes.len() > most);
         let next_page_token = last.map_or_else(String::new, |(Reverse((before_seq, uuid)), ..)| {
             let (before_seq, uuid) = (*before_seq, *uuid);
-            page_token::encode(method, given, BulkProgress { uuid, before_seq })
+            page_token::encode(&method, &given, BulkProgress { uuid, before_seq })
         });
         let shown = causes.into_iter().take(most);
         let causes = shown.map(|(_, cause, queues)| {
@@ -103,15 +103,22 @@ pub async fn list(
             read_at,
             counted_percent: i32::try_from(book.percent).unwrap_or(100),
             is_filtered: filters.is_some(),
-            capabilities: capabilities::of_filters(&backend.node),
+            capabilities,
         }
     };
-    match &filters {
-        Some(filters) => Ok(answer(
-            &count_matching(backend, &request, filters, sees).await?,
-        )),
-        None => backend.tally.read(answer).await.map_err(to_status),
+    let response = match matching {
+        Some(table) => failure_counts::on_thread(move || answer(&table)).await,
+        None => backend.tally.analyze(answer).await,
+    };
+    response.map_err(to_status)
+}
+
+fn parse_page_size(size: i32) -> Result<usize, Status> {
+    if size == 0 {
+        return Ok(DEFAULT_CAUSES);
     }
+    validate::batch("page_size", size)?;
+    Ok(size.unsigned_abs() as usize)
 }
 
 fn token_scope(

@@ -93,7 +93,7 @@ impl StageMessage<'_> {
         let Some(workers) = self.roster.queues.get(self.queue) else {
             return format!("its tasks wait in the state {state}, from which no worker claims");
         };
-        let claimed = format_list(workers.states.iter().map(String::as_str), "state");
+        let claimed = format_list(workers.states.keys().map(String::as_str), "state");
         format!("its tasks wait in the state {state}, but its workers claim from {claimed}")
     }
 

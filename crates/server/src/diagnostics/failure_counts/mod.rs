@@ -15,7 +15,7 @@ mod table;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use tokio::sync::Mutex;
 use uuid::Uuid;
 
 use crate::background;
@@ -33,7 +33,7 @@ use orphaned_tasks::OrphanCache;
 pub use orphaned_tasks::OrphanedTask;
 pub use table::{CauseGroup, FailureTable, RequeuedCounts};
 
-/// The dedicated thread that extracts causes, which takes a few microseconds per error.
+/// The dedicated thread that extracts causes, which takes a few microseconds per error, and traverses the table.
 static CAUSES_THREAD: SerialWorker = SerialWorker::new("causes");
 /// The number of tasks scanned per acquisition of the store lock, which takes a few hundred microseconds.
 const SCAN_BATCH_SIZE: usize = 256;
@@ -52,9 +52,9 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 /// The failure counts, and the state of the scan that maintains them.
 pub struct FailureCounter {
     node: Node,
-    counting: tokio::sync::Mutex<ScanState>,
-    book: Mutex<FailureTable>,
-    missed: tokio::sync::Mutex<OrphanCache>,
+    counting: Mutex<ScanState>,
+    book: Arc<Mutex<FailureTable>>,
+    missed: Mutex<OrphanCache>,
 }
 
 #[derive(Default)]
@@ -96,16 +96,16 @@ impl FailureCounter {
     pub fn start(node: &Node) -> Arc<Self> {
         let tally = Arc::new(Self {
             node: node.clone(),
-            counting: tokio::sync::Mutex::default(),
-            book: Mutex::default(),
-            missed: tokio::sync::Mutex::default(),
+            counting: Mutex::default(),
+            book: Arc::default(),
+            missed: Mutex::default(),
         });
         background::spawn(run(Arc::downgrade(&tally)));
         tally
     }
 
-    /// Reads the failure table. For the tasks scanned so far, it includes every change that this node applied before
-    /// the call.
+    /// Looks something up in the failure table. For the tasks scanned so far, it includes every change that this node
+    /// applied before the call.
     ///
     /// # Errors
     /// If the node cannot read its state.
@@ -118,7 +118,21 @@ impl FailureCounter {
         let counted = background::spawn(async move { tally.update(BATCHES_PER_READ).await });
         let counted = counted.await;
         counted.map_err(|error| NodeError::Unavailable(error.to_string()))??;
-        Ok(look(&self.book.lock()))
+        let book = self.book.lock().await;
+        Ok(look(&book))
+    }
+
+    /// Like [`FailureCounter::read`], for work that grows with the table. It runs on a dedicated thread.
+    ///
+    /// # Errors
+    /// If the node cannot read its state.
+    pub async fn analyze<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&FailureTable) -> T + Send + 'static,
+    ) -> Result<T, NodeError> {
+        self.read(|_| ()).await?;
+        let book = self.book.clone().lock_owned().await;
+        on_thread(move || work(&book)).await
     }
 
     /// Applies the pending changes, and scans up to `pieces` more batches. Returns whether any tasks remain to be
@@ -134,28 +148,28 @@ impl FailureCounter {
             }
             tokio::task::yield_now().await;
         }
-        let entries = match steps.len() {
-            0 => Vec::new(),
-            1..=MAX_INLINE_EVENTS => to_updates(steps, &mut counting.causes),
-            _ => {
-                let mut causes = std::mem::take(&mut counting.causes);
-                let found = CAUSES_THREAD.run(move || (to_updates(steps, &mut causes), causes));
-                let (entries, causes) = found
-                    .await
-                    .map_err(|error| NodeError::Unavailable(error.to_string()))?;
-                counting.causes = causes;
-                entries
-            }
-        };
         let is_whole = matches!(counting.reach, ScanProgress::All);
         let live = self.node.read_local(|view| Ok(view.counts().total()))?;
-        let mut book = self.book.lock();
-        entries.into_iter().for_each(|entry| book.apply(entry));
-        book.since_ns
-            .get_or_insert_with(|| self.node.clock().now().wall_ns);
-        book.percent = match is_whole {
+        let percent = match is_whole {
             true => 100,
             false => (counting.looked_at * 100 / live.max(1)).min(99),
+        };
+        let is_small =
+            steps.len() <= MAX_INLINE_EVENTS && !matches!(steps.first(), Some(ScanEvent::Anew));
+        let now_ns = self.node.clock().now().wall_ns;
+        let mut causes = std::mem::take(&mut counting.causes);
+        let mut book = self.book.clone().lock_owned().await;
+        let apply = move || {
+            for update in to_updates(steps, &mut causes) {
+                book.apply(update);
+            }
+            book.since_ns.get_or_insert(now_ns);
+            book.percent = percent;
+            causes
+        };
+        counting.causes = match is_small {
+            true => apply(),
+            false => on_thread(apply).await?,
         };
         Ok(!is_whole)
     }
@@ -202,16 +216,25 @@ pub async fn count_into(
     mut table: FailureTable,
     tasks: Vec<FailedTask>,
 ) -> Result<FailureTable, NodeError> {
-    let counted = CAUSES_THREAD.run(move || {
+    on_thread(move || {
         let found = tasks.into_iter().map(ScanEvent::Found).collect();
         for update in to_updates(found, &mut CauseCache::default()) {
             table.apply(update);
         }
         table
-    });
-    counted
-        .await
-        .map_err(|error| NodeError::Unavailable(error.to_string()))
+    })
+    .await
+}
+
+/// Runs work that grows with a table on the dedicated thread.
+///
+/// # Errors
+/// If the node is stopping.
+pub async fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, NodeError> {
+    let result = CAUSES_THREAD.run(work).await;
+    result.map_err(|error| NodeError::Unavailable(error.to_string()))
 }
 
 fn to_updates(steps: Vec<ScanEvent>, causes: &mut CauseCache) -> Vec<table::CountUpdate> {
@@ -248,7 +271,8 @@ async fn run(tally: Weak<FailureCounter>) {
         if clock::monotonic().saturating_sub(forgot) > EXPIRY_INTERVAL {
             forgot = clock::monotonic();
             let now_ns = tally.node.clock().now().wall_ns;
-            tally.book.lock().expire(now_ns);
+            let mut book = tally.book.clone().lock_owned().await;
+            _ = on_thread(move || book.expire(now_ns)).await;
         }
     }
 }

@@ -5,23 +5,25 @@ use std::time::Duration;
 
 use super::FailureCounter;
 use crate::clock;
-use crate::node::NodeError;
-use crate::queue::base::payloads::PayloadBudget;
+use crate::diagnostics::in_flight_lanes;
+use crate::node::{Node, NodeError};
 use crate::read::stuck::{self, WorkerLiveness};
 use crate::store::rows::Task;
 
 /// The minimum interval between lookups. A worker is never considered missing within seconds, so this is sufficient.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
-/// The maximum number of lanes scanned.
-const MAX_LANES: usize = 100;
+/// The interval is also at least this many times the duration of a lookup.
+const IDLE_FACTOR: u32 = 10;
+/// A lookup ends once it has found this many tasks.
+const MAX_TASKS: usize = 20_000;
 
 /// A task without its payload, and the time at which its worker was last seen, in nanoseconds since 1970.
 pub type OrphanedTask = (Arc<Task>, i64);
 
-/// The result and time of the last lookup.
+/// The result of the last lookup, and the time of the next.
 #[derive(Default)]
 pub struct OrphanCache {
-    at: Option<Duration>,
+    next_at: Duration,
     tasks: Vec<OrphanedTask>,
 }
 
@@ -33,40 +35,40 @@ impl FailureCounter {
     pub async fn orphaned_tasks(&self) -> Result<Vec<OrphanedTask>, NodeError> {
         let node = &self.node;
         let mut missed = self.missed.lock().await;
-        let now = clock::monotonic();
-        let is_old = |at: Duration| now.saturating_sub(at) >= REFRESH_INTERVAL;
-        if missed.at.is_none_or(is_old) {
-            let now_ns = node.clock().now().wall_ns;
-            let found = node.read_local(|view| {
-                let lanes = stuck::in_flight_lanes(view);
-                // If no task is in flight, no worker can be missing.
-                let signs = (!lanes.is_empty()).then(|| WorkerLiveness::at(view, now_ns));
-                Ok((lanes, signs.unwrap_or_default()))
-            });
-            let (lanes, signs) = found?;
-            missed.tasks.clear();
-            for lane in lanes.iter().take(MAX_LANES) {
-                let more =
-                    node.read_local(|view| stuck::abandoned_tasks(view, lane, &signs, now_ns))?;
-                missed.tasks.extend(more);
-                tokio::task::yield_now().await;
-            }
-            missed.at = Some(now);
+        let began = clock::monotonic();
+        if began >= missed.next_at {
+            missed.tasks = look_up(node).await?;
+            let took = clock::monotonic().saturating_sub(began);
+            missed.next_at = began + REFRESH_INTERVAL.max(took * IDLE_FACTOR);
+        }
+        if missed.tasks.is_empty() {
+            return Ok(Vec::new());
         }
         // Cached tasks may have finished since the lookup.
-        let (mut held, mut budget) = (Vec::new(), PayloadBudget::for_read());
-        for (task, since_ns) in &missed.tasks {
-            if budget.is_spent() {
-                tokio::task::yield_now().await;
-                budget = PayloadBudget::for_read();
-            }
-            if let Some(now) = node.read_local(|view| view.live(task.uuid))? {
-                budget.charge(&now);
-                if now.is_in_flight() && now.update_time_ns == task.update_time_ns {
-                    held.push((task.clone(), *since_ns));
-                }
-            }
-        }
-        Ok(held)
+        let held = node.scan_each(0..missed.tasks.len(), |view, at| {
+            let (task, since_ns) = &missed.tasks[at];
+            let now = view.live(task.uuid)?;
+            let is_held =
+                now.is_some_and(|it| it.is_in_flight() && it.update_time_ns == task.update_time_ns);
+            Ok(is_held.then(|| (task.clone(), *since_ns)))
+        });
+        Ok(held.await?.into_iter().flatten().collect())
     }
+}
+
+async fn look_up(node: &Node) -> Result<Vec<OrphanedTask>, NodeError> {
+    let (lanes, mut found) = (in_flight_lanes::find(node).await?, Vec::new());
+    if lanes.is_empty() {
+        return Ok(found);
+    }
+    let now_ns = node.clock().now().wall_ns;
+    let signs = node.read_local(|view| Ok(WorkerLiveness::at(view, now_ns)))?;
+    node.scan_each(lanes, |view, (lane, _)| {
+        if found.len() < MAX_TASKS {
+            found.extend(stuck::abandoned_tasks(view, &lane, &signs, now_ns)?);
+        }
+        Ok(())
+    })
+    .await?;
+    Ok(found)
 }

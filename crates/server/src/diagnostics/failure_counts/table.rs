@@ -251,6 +251,11 @@ impl FailureTable {
         self.causes.get(cause)?.get(queue)
     }
 
+    /// Like [`FailureTable::group`], with the table's copy of the queue's name.
+    pub fn named_group(&self, cause: &str, queue: &str) -> Option<(&Name, &CauseGroup)> {
+        self.causes.get(cause)?.get_key_value(queue)
+    }
+
     /// The queues of a cause.
     pub fn queues_with_cause(
         &self,

@@ -76,35 +76,43 @@ impl IncidentLog {
         let may_continue =
             |one: &mut Entry| one.is_open() || one.kind == "dead" && one.awaits_notice();
         let mut open: Vec<_> = self.entries.extract_if(.., may_continue).collect();
+        let open_keys: BTreeSet<String> = open.iter().map(|one| one.state.key.clone()).collect();
+        let mut periods: BTreeMap<String, Vec<(i64, i64)>> = BTreeMap::new();
+        for old in &self.entries {
+            let known = periods.entry(old.state.key.clone()).or_default();
+            known.push((old.since, old.until));
+        }
         for mut new in observed {
             // Tasks keep their timestamps when the clock is reset.
             if new.until > now_ns + MINUTE_NS {
                 continue;
             }
             new.since = new.since.min(now_ns);
-            let is_same =
-                |old: &Entry| match new.kind == "failing" && !new.state.episodes.is_empty() {
-                    true => old.id == new.id,
-                    false => old.state.key == new.state.key,
-                };
+            let has_id = new.kind == "failing" && !new.state.episodes.is_empty();
+            let is_same = |old: &Entry| match has_id {
+                true => old.id == new.id,
+                false => old.state.key == new.state.key,
+            };
             let had_gap = |old: &Entry| old.since < new.absent_ns && new.absent_ns <= now_ns;
             // A gap resolves a reported incident. An unreported one is reused, so that gaps do not fill the history.
             let continues = |old: &Entry| is_same(old) && !(had_gap(old) && old.awaits_notice());
-            if let Some(at) = open.iter().position(continues) {
+            let known = periods.entry(new.state.key.clone()).or_default();
+            if (has_id || open_keys.contains(&new.state.key))
+                && let Some(at) = open.iter().position(continues)
+            {
                 let mut old = open.swap_remove(at);
                 if had_gap(&old) {
                     (old.since, old.state.serious_since_ns) = (new.absent_ns, 0);
                 }
                 continue_from(&mut new, old);
             } else if !new.is_open()
-                && self.entries.iter().any(|old| {
-                    old.state.key == new.state.key
-                        && old.until >= new.until
-                        && old.since <= new.until
-                })
+                && known
+                    .iter()
+                    .any(|(since, until)| (*since..=*until).contains(&new.until))
             {
                 continue;
             }
+            known.push((new.since, new.until));
             let is_due = new.notify_after.is_some_and(|minutes| {
                 minutes == 0 || new.since != 0 && now_ns - new.since >= minutes * MINUTE_NS
             });

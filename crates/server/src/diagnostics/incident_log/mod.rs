@@ -8,6 +8,7 @@ mod error_text;
 mod history;
 pub mod message;
 pub mod notices;
+pub mod shortlist;
 #[cfg(test)]
 mod tests;
 mod webhook;

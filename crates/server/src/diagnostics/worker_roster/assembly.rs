@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::running_tasks::{Lease, RunningTasks};
+use crate::node::TimeSlice;
 use crate::proto::peer::{PresenceResponse, WorkerPresence};
 use crate::proto::v1alpha1::{ConnectedWorker, RunningTask};
 
@@ -15,6 +16,8 @@ pub const DISCONNECTED: &str = "disconnected";
 const POLLING_GRACE_NS: i64 = 30_000_000_000;
 /// A worker that sleeps between its claims may still attend its stage for this long.
 const POLLING_INTERVAL_NS: i64 = 90_000_000_000;
+/// The maximum number of combinations of a worker's queues and states that are counted.
+const MAX_WORKER_LANES: usize = 10_000;
 
 /// The workers of the cluster.
 #[derive(Default)]
@@ -40,8 +43,8 @@ pub struct QueueWorkers {
     pub idle_push: u64,
     /// Their slots that abandoned handlers occupy.
     pub abandoned_slots: u64,
-    /// The states that they claim from.
-    pub states: BTreeSet<String>,
+    /// The states that they claim from, possibly in another of their queues.
+    pub states: BTreeMap<String, StateWorkers>,
     pub overdue: Option<OverdueTasks>,
     /// The number of tasks of each worker's most common function, by queue and function.
     pub running: BTreeMap<(String, String), u64>,
@@ -49,6 +52,14 @@ pub struct QueueWorkers {
     pub tasks: u64,
     /// The same for the workers of each of the queue's stages.
     pub stages: BTreeMap<String, QueueWorkers>,
+}
+
+/// The workers of a queue that claim from one state.
+#[derive(Default)]
+pub struct StateWorkers {
+    pub connected: u64,
+    /// Whether one of them has no other queue, so that the state certainly belongs to this one.
+    pub is_certain: bool,
 }
 
 /// The tasks of a queue that have run for much longer than usual.
@@ -176,23 +187,22 @@ impl Roster {
 
     /// The most slots that tasks of these queues occupy; `None` unless one of their workers prefetches automatically.
     /// Such a worker counts with all its slots, because its tasks change faster than they can be listed.
-    pub fn max_occupied_slots(&self, queues: &[String]) -> Option<u64> {
-        let workers = || {
-            self.workers
-                .iter()
-                .filter(|worker| worker.queues.iter().any(|queue| queues.contains(queue)))
-        };
-        let prefetches = |worker: &ConnectedWorker| {
-            worker.has_automatic_prefetch && (worker.status != DISCONNECTED || worker.running > 0)
-        };
-        let slots = workers().map(|worker| {
-            if prefetches(worker) {
-                worker.slots
-            } else {
-                worker.running
+    pub async fn max_occupied_slots(&self, queues: &[String]) -> Option<u64> {
+        let queues: BTreeSet<&String> = queues.iter().collect();
+        let (mut slots, mut has_prefetch, mut slice) = (0_i64, false, TimeSlice::start());
+        for worker in &self.workers {
+            slice.step().await;
+            if worker.queues.iter().any(|queue| queues.contains(queue)) {
+                let prefetches = worker.has_automatic_prefetch
+                    && (worker.status != DISCONNECTED || worker.running > 0);
+                has_prefetch |= prefetches;
+                slots += match prefetches {
+                    true => worker.slots,
+                    false => worker.running,
+                };
             }
-        });
-        (!self.is_truncated && workers().any(prefetches)).then(|| slots.sum::<i64>().unsigned_abs())
+        }
+        (!self.is_truncated && has_prefetch).then_some(slots.unsigned_abs())
     }
 
     fn count(&mut self, worker: &ConnectedWorker) {
@@ -201,6 +211,11 @@ impl Roster {
             *running.entry((&task.queue, &task.function)).or_default() += 1;
         }
         let most = running.into_iter().max_by_key(|(_, tasks)| *tasks);
+        let mut by_queue: BTreeMap<&String, Vec<&RunningTask>> = BTreeMap::new();
+        for task in &worker.tasks {
+            by_queue.entry(&task.queue).or_default().push(task);
+        }
+        let max_states = MAX_WORKER_LANES.div_ceil(worker.queues.len().max(1));
         for queue in &worker.queues {
             let sum = self.queues.entry(queue.clone()).or_default();
             if let Some(((its_queue, function), tasks)) = most {
@@ -208,11 +223,12 @@ impl Roster {
                     .entry((its_queue.clone(), function.clone()))
                     .or_default() += tasks;
             }
-            sum.states.extend(worker.states.iter().cloned());
-            sum.add(
-                worker,
-                worker.tasks.iter().filter(|task| task.queue == *queue),
-            );
+            for state in worker.states.iter().take(max_states) {
+                let workers = sum.states.entry(state.clone()).or_default();
+                workers.connected += 1;
+                workers.is_certain |= worker.queues.len() == 1;
+            }
+            sum.add(worker, by_queue.get(queue).into_iter().flatten().copied());
         }
     }
 }

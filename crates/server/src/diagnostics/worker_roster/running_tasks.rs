@@ -1,11 +1,12 @@
 //! Finds the tasks that are in flight.
 
+use crate::diagnostics::in_flight_lanes;
 use crate::node::{Node, NodeError};
 use crate::proto::durable::Filter;
 use crate::proto::v1alpha1::RunningTask;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::read::list::{self, Order, Scope, Search};
-use crate::read::stuck::{self, WorkerLiveness};
+use crate::read::stuck::WorkerLiveness;
 use crate::store::rows::{Direction, Name, Task};
 
 const MAX_SCANNED_TASKS: usize = 50_000;
@@ -33,16 +34,16 @@ pub struct Lease {
 
 pub async fn scan(node: &Node) -> Result<RunningTasks, NodeError> {
     let now_ns = node.clock().now().wall_ns;
-    let (lanes, history) = node.read_local(|view| {
-        let mut lanes = stuck::in_flight_lanes(view);
-        // A state may also have a large backlog, which must not use up the scan before the others have had their share.
-        lanes.sort_by_cached_key(|(queue, state)| view.counts().lane(queue, state).live);
-        let history = (!lanes.is_empty()).then(|| WorkerLiveness::at(view, now_ns));
-        Ok((lanes, history.unwrap_or_default()))
-    })?;
+    let mut lanes = in_flight_lanes::find(node).await?;
+    if lanes.is_empty() {
+        return Ok(RunningTasks::default());
+    }
+    // A state may also have a large backlog, which must not use up the scan before the others have had their share.
+    lanes.sort_by_key(|(_, live)| *live);
+    let history = node.read_local(|view| Ok(WorkerLiveness::at(view, now_ns)))?;
     let (mut leases, mut scanned) = (Vec::new(), 0);
     let mut backlog = PayloadBudget::for_read();
-    for (queue, state) in lanes {
+    for ((queue, state), _) in lanes {
         let filter = Filter {
             queue: queue.to_string(),
             current_state: state.to_string(),

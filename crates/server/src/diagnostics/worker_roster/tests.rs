@@ -130,8 +130,8 @@ fn polling_worker_is_connected_between_claims_and_while_it_holds_a_task() {
     );
 }
 
-#[test]
-fn automatically_prefetched_tasks_occupy_no_slots() {
+#[tokio::test]
+async fn automatically_prefetched_tasks_occupy_no_slots() {
     let worker = |queue: &str, running, has_automatic_prefetch| ConnectedWorker {
         queues: vec![queue.into()],
         slots: 8,
@@ -147,6 +147,25 @@ fn automatically_prefetched_tasks_occupy_no_slots() {
         ],
         ..Roster::default()
     };
-    let occupied = ["mail", "batches"].map(|queue| roster.max_occupied_slots(&[queue.into()]));
-    assert_eq!(occupied, [Some(11), None]);
+    assert_eq!(roster.max_occupied_slots(&["mail".into()]).await, Some(11));
+    assert_eq!(roster.max_occupied_slots(&["batches".into()]).await, None);
+}
+
+#[test]
+fn worker_with_tasks_in_many_queues_and_states_costs_no_product_of_them() {
+    let leases = (0..2000).map(|number| Lease {
+        task: RunningTask {
+            queue: format!("queue-{number}"),
+            ..RunningTask::default()
+        },
+        state: format!("state-{number}").into(),
+        ..Lease::default()
+    });
+    let tasks = RunningTasks {
+        leases: leases.collect(),
+        is_truncated: false,
+    };
+    let queues = Roster::assemble(Vec::new(), tasks, 0).queues;
+    assert_eq!(queues.values().filter(|it| it.tasks == 1).count(), 2000);
+    assert!(queues.values().map(|it| it.states.len()).sum::<usize>() <= 10_000);
 }

@@ -136,7 +136,9 @@ fn paused_tasks_need_no_workers_whatever_their_age() {
         ..WorkerPool::default()
     };
     let state = scenario.both.store().lock();
-    assert_eq!(pool.desired_workers(&*state, scenario.both.now).unwrap(), 2);
+    let since_ns = pool.waiting_since_ns(&*state, "a").unwrap();
+    let desired = pool.desired_workers(&*state, scenario.both.now, since_ns);
+    assert_eq!(desired.unwrap(), 2);
 }
 
 #[test]
@@ -161,8 +163,8 @@ fn paused_state_needs_no_workers() {
             ..SetQueue::default()
         }));
         let state = scenario.both.store().lock();
-        let desired = pool.desired_workers(&*state, scenario.both.now).unwrap();
-        assert_eq!(desired, workers);
+        let desired = pool.desired_workers(&*state, scenario.both.now, None);
+        assert_eq!(desired.unwrap(), workers);
     }
 }
 

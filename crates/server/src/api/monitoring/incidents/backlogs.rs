@@ -15,6 +15,7 @@ use crate::api::wire::status::to_status;
 use crate::diagnostics::failure_counts::FailureEntry;
 use crate::diagnostics::incident_log::{DECLINED, Entry, Part};
 use crate::diagnostics::worker_roster::Roster;
+use crate::node::TimeSlice;
 use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::Incident;
 use crate::read::delay_analysis::LATE_AFTER_NS;
@@ -211,45 +212,54 @@ pub fn declined_incidents<'a>(
 }
 
 /// Adds the metadata value that most of a backlog's tasks have to its incident.
-pub fn add_largest_groups(backend: &Backend, incidents: &mut [Entry]) -> Result<(), Status> {
-    for late in incidents
-        .iter_mut()
-        .filter(|one| one.kind == "late")
-        .take(MAX_SAMPLED_QUEUES)
-    {
-        let most = backend.node.read_local(|view| match late.queues.first() {
-            Some(queue) => largest_group::find(view, queue),
-            None => Ok(None),
-        });
-        if let Some((key, value)) = most.map_err(to_status)? {
+pub async fn add_largest_groups(backend: &Backend, incidents: &mut [Entry]) -> Result<(), Status> {
+    let late = incidents.iter_mut().filter(|one| one.kind == "late");
+    let mut late: Vec<_> = late.take(MAX_SAMPLED_QUEUES).collect();
+    let added = backend.node.scan_each(0..late.len(), |view, at| {
+        let late = &mut *late[at];
+        if let Some(queue) = late.queues.first()
+            && let Some((key, value)) = largest_group::find(view, queue)?
+        {
             late.text = format!("{}; most of its tasks have {key} {value}", late.text);
         }
-    }
-    Ok(())
+        Ok(())
+    });
+    added.await.map(drop).map_err(to_status)
+}
+
+/// Removes the incidents of late queues, and returns them by their queues.
+pub fn take_late(incidents: &mut Vec<Entry>) -> BTreeMap<Vec<String>, Entry> {
+    let late = incidents.extract_if(.., |one| one.kind == "late");
+    late.map(|one| (one.queues.clone(), one)).collect()
 }
 
 /// Adds incidents for full queues and for schedules that skipped ticks. A full queue's backlog, and the ticks that are
 /// skipped because it is full, are merged into its incident.
-pub fn add_full_queues(incidents: &mut Vec<Entry>, full: Vec<Episode>, mut skipped: Vec<Entry>) {
+pub async fn add_full_queues(incidents: &mut Vec<Entry>, full: Vec<Episode>, skipped: Vec<Entry>) {
+    let (mut backlogs, mut slice) = (take_late(incidents), TimeSlice::start());
+    let mut skipping: BTreeMap<Vec<String>, Vec<Entry>> = BTreeMap::new();
+    for one in skipped {
+        slice.step().await;
+        match one.is_open() {
+            true => skipping.entry(one.queues.clone()).or_default().push(one),
+            false => incidents.push(one),
+        }
+    }
     for episode in full {
+        slice.step().await;
         let mut one = Entry::from(stalls::full_queue_incident(&episode));
         one.state.episodes.push(episode);
-        let goes_on = one.until == 0;
-        let is_ours = |other: &Entry| goes_on && other.until == 0 && other.queues == one.queues;
-        let late = incidents
-            .iter()
-            .position(|other| other.kind == "late" && is_ours(other));
-        let late = late.map(|at| incidents.remove(at));
-        let (lost, others) = skipped.into_iter().partition(is_ours);
-        let lost: Vec<Entry> = lost;
-        skipped = others;
+        let (late, lost) = match one.is_open() {
+            true => (backlogs.remove(&one.queues), skipping.remove(&one.queues)),
+            false => (None, None),
+        };
         if let Some(late) = late {
             let why = late.text.split_once(": ").map_or("", |(_, why)| why);
             one.text = format!("{}: {why}", one.text);
             one.done_at = late.done_at;
             one.absorb(late);
         }
-        if !lost.is_empty() {
+        if let Some(lost) = lost {
             let schedules =
                 formatting::format_list(lost.iter().map(|one| &*one.subject), "schedule");
             one.text = format!(
@@ -259,5 +269,6 @@ pub fn add_full_queues(incidents: &mut Vec<Entry>, full: Vec<Episode>, mut skipp
         }
         incidents.push(one);
     }
-    incidents.extend(skipped);
+    incidents.extend(backlogs.into_values());
+    incidents.extend(skipping.into_values().flatten());
 }

@@ -17,8 +17,11 @@ use crate::api::monitoring::worker_messages::describe_slowdown;
 use crate::api::monitoring::{archive_status, selected_queues};
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
-use crate::diagnostics::incident_log::{DAY_NS, Entry, IncidentLog, NOTIFICATION_QUEUE, notices};
+use crate::diagnostics::incident_log::{
+    DAY_NS, Entry, IncidentLog, NOTIFICATION_QUEUE, notices, shortlist,
+};
 use crate::diagnostics::worker_roster::Roster;
+use crate::node::{Node, NodeError, TimeSlice};
 use crate::now::Now;
 use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::Incident;
@@ -34,6 +37,8 @@ const MAX_EXAMINED_QUEUES: usize = 200;
 /// Shorter run times vary severalfold with the load of the network and the disks, which is no incident.
 const MIN_SLOW_US: u64 = 250_000;
 const MIN_WEBHOOK_FAILURES: i64 = 3;
+/// The search for blocked joins ends once it has read this many.
+const MAX_BLOCKED_JOINS: usize = 10_000;
 
 /// Returns the current incidents of the queues on which the caller has one of the roles, and the percentage of live tasks
 /// scanned so far. They include the content of tasks. Only the leader observes `unreachable` nodes.
@@ -60,8 +65,11 @@ pub async fn current_log(
         now,
         stored: &log.entries,
     };
-    let (mut observed, percent) = detector.observe().await?;
+    let (observed, percent) = detector.observe().await?;
+    let mut observed = shortlist::observations(observed, &log.entries);
+    let mut slice = TimeSlice::start();
     for one in &mut observed {
+        slice.step().await;
         one.text = formatting::escape_bidi(&one.text);
     }
     let has_nodes = unreachable.is_some();
@@ -70,7 +78,7 @@ pub async fn current_log(
     let was_examined = |one: &Entry| match &*one.kind {
         "node" => has_nodes,
         // Each member resolves its own.
-        "disk" | "quorum" | "certificate" | "config" | "issuer" => !members
+        "disk" | "memory" | "quorum" | "certificate" | "config" | "issuer" => !members
             .iter()
             .any(|member| member.id.id().to_string() == one.subject),
         "failing" | "dead" | "poison" | "stuck" => percent == 100,
@@ -91,11 +99,8 @@ struct Detector<'a> {
 }
 
 impl Detector<'_> {
-    /// Incidents of the notifications' own queue would cause further notifications.
     fn sees(&self, queue: &str) -> bool {
-        queue != NOTIFICATION_QUEUE
-            && !is_reply_queue(queue)
-            && self.caller.has_role(self.roles, RoleScope::Queue(queue))
+        is_visible(self.caller, self.roles, queue)
     }
 
     /// Yields first, so that calls wait for one detector at most.
@@ -116,16 +121,12 @@ impl Detector<'_> {
             .await?;
         self.add_backlogs(&mut found, &acceptable).await?;
         let applies = |queue: &str| sees(queue) && acceptable.of(queue).is_some();
-        let expired = self
-            .read(|view| expiries::incidents(view, self.stored, &applies, now_ns))
-            .await?;
-        found.extend(expired);
+        let expired = expiries::incidents(&self.backend.node, self.stored, &applies, now_ns);
+        found.extend(expired.await.map_err(to_status)?);
         let (mut skipped, mut others) = (Vec::new(), Vec::new());
         if self.caller.has_role(self.roles, RoleScope::AllQueues) {
-            skipped = self
-                .read(|view| schedules::skipping(view, now_ns - DAY_NS))
-                .await?;
-            others.extend(self.read(schedules::failed).await?);
+            let scheduled = schedules::incidents(&self.backend.node, now_ns - DAY_NS);
+            (skipped, others) = scheduled.await.map_err(to_status)?;
             others.extend(
                 self.read(|view| data_loss::incident(view, now_ns - DAY_NS, now_ns))
                     .await?,
@@ -139,7 +140,7 @@ impl Detector<'_> {
             found.extend(denied.await?);
             found.extend(self.read(|view| webhook_incident(view, now_ns)).await?);
         }
-        backlogs::add_full_queues(&mut found, full, skipped);
+        backlogs::add_full_queues(&mut found, full, skipped).await;
         others.extend(
             self.read(|view| Ok(slowdown_incidents(view, &sees, now_ns)))
                 .await?,
@@ -170,12 +171,12 @@ impl Detector<'_> {
         let minutes = self
             .read(|view| Ok(RecentMinutes::read(view, self.now.wall_ns)))
             .await?;
-        let failing = self.backend.tally.read(|table| {
+        let (failing, full) = (known("failing"), known("full"));
+        let found = self.backend.tally.analyze(move |table| {
             let own = |one: &Episode, at_ns| episode_causes::main_failures(one, at_ns, table);
-            minutes.failing(&known("failing"), &own)
+            (minutes.failing(&failing, &own), minutes.full(&full))
         });
-        let mut failing = failing.await.map_err(to_status)?;
-        let mut full = minutes.full(&known("full"));
+        let (mut failing, mut full) = found.await.map_err(to_status)?;
         failing.retain(|one| self.sees(&one.queue));
         full.retain(|one| self.sees(&one.queue));
         Ok((failing, full))
@@ -187,15 +188,14 @@ impl Detector<'_> {
         acceptable: &AcceptableWaits,
     ) -> Result<(), Status> {
         let sees = |queue: &str| self.sees(queue);
-        workers::add_hung(found, self.roster, acceptable, &sees);
+        workers::add_hung(found, self.roster, acceptable, &sees).await;
         let declined = self.backend.tally.read(|table| {
             let tasks = table.declined.values().filter(|task| sees(&task.queue));
             backlogs::declined_incidents(tasks, acceptable, self.now.wall_ns)
         });
         found.extend(declined.await.map_err(to_status)?);
-        let holds = self
-            .read(|view| Ok(workers::hold_incidents(view, self.now, &sees)))
-            .await?;
+        let holds = workers::hold_incidents(&self.backend.node, self.now, &sees);
+        let holds = holds.await.map_err(to_status)?;
         found.extend(
             holds
                 .into_iter()
@@ -212,21 +212,19 @@ impl Detector<'_> {
         let successes = self
             .read(|view| Ok(LastSuccesses::find(view, all.into_iter(), now_ns)))
             .await?;
-        let found = self.backend.tally.read(|table| {
+        let (caller, roles) = (self.caller.clone(), self.roles);
+        let (stored, episodes) = (self.stored.to_vec(), episodes.to_vec());
+        let found = self.backend.tally.analyze(move |table| {
+            let sees = |queue: &str| is_visible(&caller, roles, queue);
             let analysis = FailureAnalysis {
                 successes: &successes,
                 now_ns,
                 table,
             };
-            let mut found = analysis.incidents(self.stored, episodes);
-            found.extend(dead_tasks::incident(
-                table,
-                &found,
-                self.stored,
-                &sees,
-                now_ns,
-            ));
-            found.extend(failing_tasks::incidents(table, &found, &sees, now_ns));
+            let mut found = analysis.incidents(&stored, &episodes);
+            found.extend(dead_tasks::incident(table, &found, &stored, &sees, now_ns));
+            let failing = failing_tasks::incidents(table, (&found, &stored), &sees, now_ns);
+            found.extend(failing);
             let poison = table
                 .poison
                 .values()
@@ -239,7 +237,8 @@ impl Detector<'_> {
             (found, table.dead_parts().collect::<Vec<_>>(), table.percent)
         });
         let (mut found, parts, percent) = found.await.map_err(to_status)?;
-        let joins = self.read(|view| blocked_joins(view, &parts)).await?;
+        let joins = blocked_joins(&self.backend.node, parts).await;
+        let joins = joins.map_err(to_status)?;
         let joins = joins.iter().filter(|(join, _)| sees(&join.queue));
         let joins = joins.map(|(join, part)| (&**join, &**part));
         found.extend(
@@ -293,8 +292,15 @@ impl Detector<'_> {
             self.roster,
             now_ns,
         );
-        backlogs::add_largest_groups(self.backend, found)
+        backlogs::add_largest_groups(self.backend, found).await
     }
+}
+
+/// Incidents of the notifications' own queue would cause further notifications.
+fn is_visible(caller: &Caller, roles: &[Role], queue: &str) -> bool {
+    queue != NOTIFICATION_QUEUE
+        && !is_reply_queue(queue)
+        && caller.has_role(roles, RoleScope::Queue(queue))
 }
 
 fn webhook_incident(view: &dyn View, now_ns: i64) -> Result<Option<Entry>, StoreError> {
@@ -337,21 +343,23 @@ fn slowdown_incidents(view: &dyn View, sees: &dyn Fn(&str) -> bool, now_ns: i64)
 type BlockedJoin = (Arc<Task>, Arc<Task>);
 
 /// The joins that are blocked by dead tasks, each with one of those tasks.
-fn blocked_joins(view: &dyn View, parts: &[uuid::Uuid]) -> Result<Vec<BlockedJoin>, StoreError> {
+async fn blocked_joins(node: &Node, parts: Vec<uuid::Uuid>) -> Result<Vec<BlockedJoin>, NodeError> {
     let mut found = BTreeMap::new();
-    let mut budget = PayloadBudget::for_read();
-    for uuid in parts {
-        if budget.is_spent() {
-            break;
+    let (mut budget, mut read) = (PayloadBudget::for_read(), 0);
+    node.scan_each(parts, |view, uuid| {
+        if budget.is_spent() || read >= MAX_BLOCKED_JOINS {
+            return Ok(());
         }
-
-        let joins = stuck::joins_blocked_by(view, *uuid, &mut budget)?;
-        if let Some(part) = view.live(*uuid)?.filter(|_| !joins.is_empty()) {
+        let joins = stuck::joins_blocked_by(view, uuid, &mut budget)?;
+        read += joins.len();
+        if let Some(part) = view.live(uuid)?.filter(|_| !joins.is_empty()) {
             let part = payloads::strip(&part);
             for join in joins {
                 found.entry(join.uuid).or_insert((join, part.clone()));
             }
         }
-    }
+        Ok(())
+    })
+    .await?;
     Ok(found.into_values().collect())
 }

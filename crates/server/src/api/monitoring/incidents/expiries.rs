@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use crate::api::convert::formatting::format_count;
 use crate::api::convert::responses::saturating_i64;
 use crate::diagnostics::incident_log::{Entry, MINUTE_NS, Part};
+use crate::node::{Node, NodeError};
 use crate::proto::v1alpha1::Incident;
-use crate::read::intended_waits::IntendedWaits;
+use crate::read::intended_waits::{ClaimedLanes, IntendedWaits};
 use crate::store::rows::{Direction, Name, Status, TaskList};
 use crate::store::stats::{Event, Resolution, SubjectKind};
 use crate::store::{StoreError, View};
@@ -25,19 +26,33 @@ struct Expiries {
     last_claim_ns: i64,
 }
 
-pub fn incidents(
-    view: &dyn View,
+pub async fn incidents(
+    node: &Node,
     stored: &[Entry],
-    applies: &dyn Fn(&str) -> bool,
+    applies: &(dyn Fn(&str) -> bool + Sync),
     now_ns: i64,
-) -> Result<Vec<Entry>, StoreError> {
+) -> Result<Vec<Entry>, NodeError> {
+    tokio::task::yield_now().await;
+    let queues = node.read_local(|view| Ok(count(view, stored, now_ns)))?;
+    let claimed = ClaimedLanes::default();
+    let incidents = node.scan_each(queues, |view, (queue, found)| {
+        let is_over = found.until_ns < now_ns - QUIET_NS && found.last_claim_ns >= found.until_ns;
+        let intended = IntendedWaits::with(view, &claimed);
+        let is_incident = !is_over && applies(&queue) && !is_intended(view, &intended, &queue)?;
+        Ok(is_incident.then(|| incident(&queue, &found)))
+    });
+    Ok(incidents.await?.into_iter().flatten().collect())
+}
+
+/// The expiries of each queue since the end of its last incident.
+fn count(view: &dyn View, stored: &[Entry], now_ns: i64) -> BTreeMap<Name, Expiries> {
     let ended = stored.iter().filter(|one| one.kind == "expired");
     let mut ends: BTreeMap<&str, i64> = BTreeMap::new();
     for (one, queue) in ended.filter_map(|one| Some((one, one.queues.first()?))) {
         let end_ns = ends.entry(queue).or_default();
         *end_ns = one.until.max(*end_ns);
     }
-    let mut queues: BTreeMap<&Name, Expiries> = BTreeMap::new();
+    let mut queues: BTreeMap<Name, Expiries> = BTreeMap::new();
     let minutes = view
         .stats()
         .window(0, now_ns, now_ns, Some(Resolution::Minute));
@@ -48,7 +63,7 @@ pub fn incidents(
         }
         if tasks > 0 {
             let since_ns = slot.begin_ns();
-            let found = queues.entry(&lane.queue).or_insert(Expiries {
+            let found = queues.entry(lane.queue.clone()).or_insert(Expiries {
                 since_ns,
                 ..Expiries::default()
             });
@@ -62,33 +77,30 @@ pub fn incidents(
             found.last_claim_ns = slot.end_ns();
         }
     }
-    let (intended, mut incidents) = (IntendedWaits::new(view), Vec::new());
-    for (queue, found) in queues {
-        let is_over = found.until_ns < now_ns - QUIET_NS && found.last_claim_ns >= found.until_ns;
-        if !is_over && applies(queue) && !is_intended(view, &intended, queue)? {
-            let idle = if found.last_claim_ns < found.until_ns {
-                ", and none has been claimed since"
-            } else {
-                ""
-            };
-            let mut entry = Entry::from(Incident {
-                kind: "expired".to_owned(),
-                text: format!(
-                    "{} expired in {queue} without having started{idle}",
-                    format_count(found.tasks, "task")
-                ),
-                since: found.since_ns,
-                tasks: saturating_i64(found.tasks),
-                queues: vec![queue.to_string()],
-                ..Incident::default()
-            });
-            // Occasional expiries keep the incident open, and its total would hide the next outage.
-            let (name, tasks) = ("in the last ten minutes".to_owned(), found.recent_tasks);
-            entry.parts.push(Part { name, tasks });
-            incidents.push(entry);
-        }
-    }
-    Ok(incidents)
+    queues
+}
+
+fn incident(queue: &str, found: &Expiries) -> Entry {
+    let idle = if found.last_claim_ns < found.until_ns {
+        ", and none has been claimed since"
+    } else {
+        ""
+    };
+    let mut entry = Entry::from(Incident {
+        kind: "expired".to_owned(),
+        text: format!(
+            "{} expired in {queue} without having started{idle}",
+            format_count(found.tasks, "task")
+        ),
+        since: found.since_ns,
+        tasks: saturating_i64(found.tasks),
+        queues: vec![queue.to_owned()],
+        ..Incident::default()
+    });
+    // Occasional expiries keep the incident open, and its total would hide the next outage.
+    let (name, tasks) = ("in the last ten minutes".to_owned(), found.recent_tasks);
+    entry.parts.push(Part { name, tasks });
+    entry
 }
 
 /// An approval may remain unanswered.

@@ -107,10 +107,10 @@ impl FailureAnalysis<'_> {
 
     /// The counts of a cause in the affected queues.
     fn cause_groups(&self, queues: &[&str], cause: &str) -> Vec<(&Name, &CauseGroup)> {
-        let groups = self.table.queues_with_cause(cause);
+        let group_of = |queue: &&str| self.table.named_group(cause, queue);
+        let mut groups: Vec<_> = queues.iter().filter_map(group_of).collect();
+        groups.sort_by_key(|(queue, _)| *queue);
         groups
-            .filter(|(queue, _)| queues.contains(&&***queue))
-            .collect()
     }
 
     fn build_entry(&self, mut group: Group) -> Entry {

@@ -1,77 +1,85 @@
 //! Incidents of schedules.
 
+use bytes::Bytes;
+
 use crate::api::convert::formatting::format_count;
 use crate::diagnostics::incident_log::Entry;
+use crate::node::{Node, NodeError};
 use crate::proto::durable::{Schedule, ScheduledTask};
 use crate::proto::v1alpha1::Incident;
 use crate::queue::{schedule, schedule_outcomes};
-use crate::store::rows::{DEAD, EXPIRED};
+use crate::store::rows::{DEAD, EXPIRED, Name};
 use crate::store::{StoreError, View, reserved};
 
-/// The active schedules that have not succeeded since one of their tasks died or expired.
-pub fn failed(view: &dyn View) -> Result<Vec<Incident>, StoreError> {
-    let mut found = Vec::new();
-    for (name, value) in view.documents().of_kind(reserved::SCHEDULES) {
-        let outcomes = schedule_outcomes::find(view, name)?;
-        if outcomes.failures == 0 {
-            continue;
+/// The incidents of active schedules: those that skipped their last tick or one after `since_ns`, and those that failed.
+pub async fn incidents(
+    node: &Node,
+    since_ns: i64,
+) -> Result<(Vec<Entry>, Vec<Incident>), NodeError> {
+    let all: Vec<(Name, Bytes)> = node.read_local(|view| {
+        let all = view.documents().of_kind(reserved::SCHEDULES);
+        Ok(all.map(|(name, it)| (name.clone(), it.clone())).collect())
+    })?;
+    let (mut skipped, mut failed) = (Vec::new(), Vec::new());
+    node.scan_each(all, |view, (name, value)| {
+        let schedule = schedule::decode(&value)?;
+        if !schedule.is_paused {
+            if schedule.last_skipped_ns > schedule.last_ns.min(since_ns) {
+                skipped.push(skipped_schedule_incident(&name, &schedule));
+            }
+            failed.extend(failed_schedule_incident(view, &name, schedule)?);
         }
-        // A requeued task has no end, and its schedule has still not succeeded.
-        let status = |task: &ScheduledTask| {
-            task.end
-                .as_ref()
-                .map(|end| end.status.clone())
-                .unwrap_or_default()
-        };
-        let failed = outcomes
-            .recent
-            .iter()
-            .find(|task| [DEAD, EXPIRED].contains(&&*status(task)));
-        let since = failed
-            .filter(|task| task.time_ns > outcomes.last_success_ns)
-            .map_or(0, |task| task.time_ns);
-        let how = if failed.is_some_and(|task| status(task) == EXPIRED) {
-            "expired before it started"
-        } else {
-            "died"
-        };
-        let schedule = schedule::decode(value)?;
-        let streak = match outcomes.failures {
-            1 => String::new(),
-            count => format!("; {count} failures in a row"),
-        };
-        found.extend(
-            schedule
-                .task
-                .filter(|_| !schedule.is_paused)
-                .map(|task| Incident {
-                    kind: "schedule".to_owned(),
-                    text: format!(
-                        "schedule {name} failed: its task in {} {how}{streak}",
-                        task.queue
-                    ),
-                    since,
-                    tasks: outcomes.failures,
-                    queues: vec![task.queue],
-                    subject: name.to_string(),
-                    ..Incident::default()
-                }),
-        );
-    }
-    Ok(found)
+        Ok(())
+    })
+    .await?;
+    Ok((skipped, failed))
 }
 
-/// The active schedules that skipped their last tick, or one after `since_ns`.
-pub fn skipping(view: &dyn View, since_ns: i64) -> Result<Vec<Entry>, StoreError> {
-    let mut found = Vec::new();
-    for (name, value) in view.documents().of_kind(reserved::SCHEDULES) {
-        let schedule = schedule::decode(value)?;
-        let is_skipping = schedule.last_skipped_ns > schedule.last_ns;
-        if !schedule.is_paused && (is_skipping || schedule.last_skipped_ns > since_ns) {
-            found.push(skipped_schedule_incident(name, &schedule));
-        }
+/// The incident for a schedule that has not succeeded since one of its tasks died or expired.
+fn failed_schedule_incident(
+    view: &dyn View,
+    name: &str,
+    schedule: Schedule,
+) -> Result<Option<Incident>, StoreError> {
+    let outcomes = schedule_outcomes::find(view, name)?;
+    if outcomes.failures == 0 {
+        return Ok(None);
     }
-    Ok(found)
+    // A requeued task has no end, and its schedule has still not succeeded.
+    let status = |task: &ScheduledTask| {
+        task.end
+            .as_ref()
+            .map(|end| end.status.clone())
+            .unwrap_or_default()
+    };
+    let failed = outcomes
+        .recent
+        .iter()
+        .find(|task| [DEAD, EXPIRED].contains(&&*status(task)));
+    let since = failed
+        .filter(|task| task.time_ns > outcomes.last_success_ns)
+        .map_or(0, |task| task.time_ns);
+    let how = if failed.is_some_and(|task| status(task) == EXPIRED) {
+        "expired before it started"
+    } else {
+        "died"
+    };
+    let streak = match outcomes.failures {
+        1 => String::new(),
+        count => format!("; {count} failures in a row"),
+    };
+    Ok(schedule.task.map(|task| Incident {
+        kind: "schedule".to_owned(),
+        text: format!(
+            "schedule {name} failed: its task in {} {how}{streak}",
+            task.queue
+        ),
+        since,
+        tasks: outcomes.failures,
+        queues: vec![task.queue],
+        subject: name.to_owned(),
+        ..Incident::default()
+    }))
 }
 
 /// The incident for a schedule that skips its ticks.

@@ -1,10 +1,11 @@
 //! Incidents of tasks that hang in their workers, or that keep losing them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 
 use corndogs_clock::durations;
 
-use super::backlogs::AcceptableWaits;
+use super::backlogs::{self, AcceptableWaits};
 use super::failure_message;
 use crate::api::convert::formatting::{format_count, format_list};
 use crate::api::convert::responses::saturating_i64;
@@ -12,77 +13,102 @@ use crate::api::monitoring::worker_messages::describe_overdue;
 use crate::diagnostics::failure_counts::FailureEntry;
 use crate::diagnostics::incident_log::{Entry, Part};
 use crate::diagnostics::worker_roster::{OverdueTasks, QueueWorkers, Roster};
+use crate::node::{Node, NodeError, TimeSlice};
 use crate::now::Now;
 use crate::proto::durable::Hold;
 use crate::proto::v1alpha1::Incident;
 use crate::queue::handlers::holds;
-use crate::store::View;
-use crate::store::rows::is_custom_state;
+use crate::store::rows::{Name, is_custom_state};
 
 /// Handlers may take this long to clean up.
 const CLEAN_UP_NS: i64 = 10_000_000_000;
 
 /// One incident for each queue with handlers that keep running after their attempts have ended.
-pub fn hold_incidents(view: &dyn View, now: Now, sees: &dyn Fn(&str) -> bool) -> Vec<Incident> {
-    let mut queues: BTreeMap<&str, Vec<(&str, &Hold)>> = BTreeMap::new();
-    for (name, hold) in view.controls().holds().iter() {
+pub async fn hold_incidents(
+    node: &Node,
+    now: Now,
+    sees: &(dyn Fn(&str) -> bool + Sync),
+) -> Result<Vec<Incident>, NodeError> {
+    // The oldest hold of each queue, with the number of all.
+    let mut queues: BTreeMap<String, (Name, Hold, u64)> = BTreeMap::new();
+    let mut after = Name::default();
+    node.scan(|view| {
+        let Some((name, hold)) = view.controls().holds().next_after(&after) else {
+            return Ok(ControlFlow::Break(()));
+        };
+        after = name.clone();
         // Without a renewal, the worker may have died before the attempt ended.
         let is_renewed = hold.expires_ns != hold.since_ns + hold.lease_ns.min(holds::MAX_HOLD_NS);
         if sees(&hold.queue)
             && (is_renewed || !hold.is_keyless)
             && now.steady_ns - hold.since_ns > CLEAN_UP_NS
         {
-            queues.entry(&hold.queue).or_default().push((name, hold));
+            let found = queues.entry(hold.queue.clone());
+            let (its_name, oldest, count) =
+                found.or_insert_with(|| (name.clone(), hold.clone(), 0));
+            *count += 1;
+            if (hold.is_keyless, hold.since_ns) < (oldest.is_keyless, oldest.since_ns) {
+                (*its_name, *oldest) = (name.clone(), hold.clone());
+            }
         }
+        Ok(ControlFlow::Continue(()))
+    })
+    .await?;
+    let (mut incidents, mut slice) = (Vec::new(), TimeSlice::start());
+    for (name, oldest, count) in queues.into_values() {
+        slice.step().await;
+        incidents.push(hold_incident(&name, oldest, count, now));
     }
-    let incidents = queues.into_iter().filter_map(|(queue, all)| {
-        let (name, oldest) = all.iter().min_by_key(|(_, hold)| (hold.is_keyless, hold.since_ns))?;
-        let age_ns = now.steady_ns - oldest.since_ns;
-        let uuid = holds::task_of(name);
-        let effect = match oldest.is_keyless {
-            true => "restart the worker to stop it".to_owned(),
-            false => format!(
-                "it keeps its keys and limits for up to {} more; to free them, restart the worker, or discard the task with `corndogs task cancel --force {uuid}`",
-                durations::approximate((holds::MAX_HOLD_NS - age_ns).max(0)),
-            ),
-        };
-        let mut text = format!(
-            "{queue}: the handler of task {uuid} is still running on worker {}, {} after its attempt ended; {effect}",
-            oldest.worker,
-            durations::approximate(age_ns),
-        );
-        if all.len() > 1 {
-            text += &format!("; the queue has {} such handlers", all.len());
-        }
-        Some(Incident {
-            kind: "hung".to_owned(),
-            text,
-            since: now.wall_ns - age_ns,
-            tasks: saturating_i64(all.len() as u64),
-            queues: vec![queue.to_owned()],
-            subject: oldest.worker.clone(),
-            ..Incident::default()
-        })
-    });
-    incidents.collect()
+    Ok(incidents)
+}
+
+fn hold_incident(name: &str, oldest: Hold, count: u64, now: Now) -> Incident {
+    let age_ns = now.steady_ns - oldest.since_ns;
+    let uuid = holds::task_of(name);
+    let effect = match oldest.is_keyless {
+        true => "restart the worker to stop it".to_owned(),
+        false => format!(
+            "it keeps its keys and limits for up to {} more; to free them, restart the worker, or discard the task with `corndogs task cancel --force {uuid}`",
+            durations::approximate((holds::MAX_HOLD_NS - age_ns).max(0)),
+        ),
+    };
+    let mut text = format!(
+        "{}: the handler of task {uuid} is still running on worker {}, {} after its attempt ended; {effect}",
+        oldest.queue,
+        oldest.worker,
+        durations::approximate(age_ns),
+    );
+    if count > 1 {
+        text += &format!("; the queue has {count} such handlers");
+    }
+    Incident {
+        kind: "hung".to_owned(),
+        text,
+        since: now.wall_ns - age_ns,
+        tasks: saturating_i64(count),
+        queues: vec![oldest.queue],
+        subject: oldest.worker,
+        ..Incident::default()
+    }
 }
 
 /// Adds an incident for each queue with overdue tasks. It replaces the incident of the backlog that those cause, and is
 /// minor until a task has been held for the queue's acceptable wait.
-pub fn add_hung(
+pub async fn add_hung(
     incidents: &mut Vec<Entry>,
     roster: &Roster,
     acceptable: &AcceptableWaits,
-    sees: &dyn Fn(&str) -> bool,
+    sees: &(dyn Fn(&str) -> bool + Sync),
 ) {
-    for (queue, workers) in roster.queues.iter().filter(|(queue, _)| sees(queue)) {
+    let vanished = incidents.iter().filter(|one| one.kind == "vanished");
+    let vanished: BTreeSet<String> = vanished.map(|one| one.subject.clone()).collect();
+    let (mut late, mut slice) = (backlogs::take_late(incidents), TimeSlice::start());
+    for (queue, workers) in &roster.queues {
+        slice.step().await;
         let Some(overdue) = &workers.overdue else {
             continue;
         };
-        if incidents
-            .iter()
-            .any(|one| one.kind == "vanished" && one.subject == overdue.worker)
-        {
+        if !sees(queue) || vanished.contains(&overdue.worker) {
             continue;
         }
         let stages = hung_stages(workers);
@@ -93,10 +119,9 @@ pub fn add_hung(
             ),
             None => (String::new(), describe_overdue(overdue, roster.read_at)),
         };
-        let is_backlog = |one: &mut Entry| {
-            one.kind == "late" && one.queues.contains(queue) && one.text.contains(&text)
-        };
-        let backlog = incidents.extract_if(.., is_backlog).next();
+        let queues = vec![queue.clone()];
+        let is_cause = late.get(&queues).is_some_and(|it| it.text.contains(&text));
+        let backlog = is_cause.then(|| late.remove(&queues)).flatten();
         let hung = Entry::from(Incident {
             kind: "hung".to_owned(),
             since: overdue.longest.claim_time,
@@ -105,7 +130,7 @@ pub fn add_hung(
                 || format!("{queue}: {prefix}{text}"),
                 |late| late.text.clone(),
             ),
-            queues: vec![queue.clone()],
+            queues,
             subject: overdue.worker.clone(),
             ..Incident::default()
         });
@@ -122,6 +147,7 @@ pub fn add_hung(
         backlog.into_iter().for_each(|late| hung.absorb(late));
         incidents.push(hung);
     }
+    incidents.extend(late.into_values());
 }
 
 /// The stages with overdue tasks, the longest first. Empty if the workers claim only from the default state.

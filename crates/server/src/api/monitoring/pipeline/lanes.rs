@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::diagnostics::worker_roster::{DISCONNECTED, Roster};
+use crate::api::convert::responses::saturating_i64;
+use crate::diagnostics::worker_roster::Roster;
 use crate::store::View;
 use crate::store::rows::{DEAD, LaneCount, Name};
 use crate::store::stats::{Event, Resolution, StatsCell, SubjectKind, Window};
@@ -133,15 +134,16 @@ impl Lanes {
 }
 
 fn add_workers(lanes: &mut BTreeMap<Name, Lane>, queue: &str, roster: &Roster) {
-    for worker in &roster.workers {
-        if worker.status == DISCONNECTED || !worker.queues.iter().any(|name| name == queue) {
-            continue;
+    let Some(workers) = roster.queues.get(queue) else {
+        return;
+    };
+    for (state, workers) in workers.states.iter().take(MAX_LIVE_STATES) {
+        if workers.is_certain {
+            lanes.entry(state.as_str().into()).or_default();
         }
-        for state in &worker.states {
-            // The roster doesn't record which of a worker's states belongs to which of its queues.
-            if worker.queues.len() == 1 || lanes.contains_key(state.as_str()) {
-                lanes.entry(state.as_str().into()).or_default().workers += 1;
-            }
-        }
+    }
+    for (state, lane) in lanes {
+        let workers = workers.states.get(&**state);
+        lane.workers = saturating_i64(workers.map_or(0, |it| it.connected));
     }
 }

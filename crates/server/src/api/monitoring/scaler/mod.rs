@@ -22,7 +22,6 @@ use crate::api::request::backend::Backend;
 use crate::api::request::call_runner::CallRunner;
 use crate::api::request::origin::CallOrigin;
 use crate::api::wire::status::to_status;
-use crate::diagnostics::worker_roster::Roster;
 use crate::proto::scaler::*;
 
 /// The only metric: how many workers are needed.
@@ -39,18 +38,29 @@ impl AccessControlled for ScaledObjectRef {
     }
 }
 
-/// How many workers a trigger's queues need. They claim the default state unless the trigger names another one.
-/// The roster doesn't affect whether the result is zero.
-async fn required_workers(
-    backend: &Backend,
-    object: &ScaledObjectRef,
-    roster: Option<&Roster>,
-) -> Result<u64, Status> {
+/// Whether a trigger's queues need a worker. They claim the default state unless the trigger names another one.
+async fn needs_workers(backend: &Backend, object: &ScaledObjectRef) -> Result<bool, Status> {
+    let crew = trigger::parse_worker_pool(object, &backend.translator.defaults.current_state)?;
+    let (node, now) = (&backend.node, backend.node.clock().now());
+    let needed = node.read(|view| crew.desired_workers(view, now, None));
+    Ok(needed.await.map_err(to_status)? > 0)
+}
+
+/// How many workers they need, which also depends on the workers' prefetch and on the age of the tasks.
+async fn required_workers(backend: &Backend, object: &ScaledObjectRef) -> Result<u64, Status> {
     let mut crew = trigger::parse_worker_pool(object, &backend.translator.defaults.current_state)?;
-    crew.max_occupied = roster.and_then(|roster| roster.max_occupied_slots(&crew.queues));
-    let now = backend.node.clock().now();
-    let needed = backend.node.read(|view| crew.desired_workers(view, now));
-    needed.await.map_err(to_status)
+    let node = &backend.node;
+    if let Ok(Ok(roster)) = tokio::time::timeout(ROSTER_TIMEOUT, backend.roster.get(node)).await {
+        crew.max_occupied = roster.max_occupied_slots(&crew.queues).await;
+    }
+    node.read(|_| Ok(())).await.map_err(to_status)?;
+    let waits = node.scan_each(0..crew.queues.len(), |view, at| {
+        crew.waiting_since_ns(view, &crew.queues[at])
+    });
+    let since_ns = waits.await.map_err(to_status)?.into_iter().flatten().min();
+    let now = node.clock().now();
+    let needed = node.read_local(|view| crew.desired_workers(view, now, since_ns));
+    needed.map_err(to_status)
 }
 
 /// Copies the trigger's token into the call's metadata, as a bearer token.
@@ -73,7 +83,7 @@ pub async fn is_active(
     call: &CallRunner,
 ) -> Result<Response<IsActiveResponse>, Status> {
     call.run_read(with_trigger_token(request)?, |object, _| async move {
-        let result = required_workers(backend, &object, None).await? > 0;
+        let result = needs_workers(backend, &object).await?;
         Ok(IsActiveResponse { result })
     })
     .await
@@ -140,9 +150,7 @@ pub async fn get_metrics(
         if request.metric_name != METRIC {
             invalid("metricName", format!("must be {METRIC}"))?;
         }
-        let roster = tokio::time::timeout(ROSTER_TIMEOUT, backend.roster.get(&backend.node)).await;
-        let roster = roster.ok().and_then(Result::ok);
-        let needed = required_workers(backend, &object, roster.as_deref()).await?;
+        let needed = required_workers(backend, &object).await?;
         let workers = MetricValue {
             metric_name: METRIC.to_owned(),
             metric_value: saturating_i64(needed),
@@ -176,7 +184,7 @@ impl ScalerWatch {
             let permits = &self.backend.permits;
             let checked = permits.authorize(self.method, &self.origin, &self.object);
             let _pass = checked.await?;
-            let is_active = required_workers(&self.backend, &self.object, None).await? > 0;
+            let is_active = needs_workers(&self.backend, &self.object).await?;
             if self.last != Some(is_active) {
                 self.last = Some(is_active);
                 return Ok(is_active);
