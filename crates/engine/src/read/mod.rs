@@ -19,6 +19,7 @@ pub mod list;
 pub mod longest_wait;
 pub mod overview;
 pub mod queue_stats;
+pub mod run_cursor;
 pub mod stage_waits;
 pub mod stuck;
 pub mod task_history;

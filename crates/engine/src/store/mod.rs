@@ -46,14 +46,16 @@ pub mod virtual_time;
 pub use change::Change;
 pub use disk_space::{DiskSpace, check_space};
 pub use error::StoreError;
-pub use handle::{LockStats, ReloadFrom, SpaceEstimate, StagedSnapshot, Staging, Store, StoreGuard};
+pub use handle::{
+    LockStats, ReloadFrom, SpaceEstimate, StagedSnapshot, Staging, Store, StoreGuard,
+};
 pub use incremental_sync::IncrementalSyncFile;
 pub use integrity::{
     damage, read_data_loss_marker, read_divergence_marker, read_log_conflict_marker, scrub, verify,
 };
 pub use ledger::{
     Ledger, controls, counts, cow_map, documents, group_counts, history_size, keyed_limits,
-    queue_sizes, run_counts, usage,
+    name_memory, queue_sizes, recent_runs, run_counts, usage,
 };
 pub use memory::MemoryStore;
 pub use memtable::state::StoreState;

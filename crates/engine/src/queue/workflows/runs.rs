@@ -65,46 +65,6 @@ pub fn by_queue(
     Ok(queues)
 }
 
-/// A run's name, its overall record, and its per-queue records.
-pub type RunRecord = (String, Run, Vec<(Name, Run)>);
-
-/// Returns up to `limit` runs, ordered by name and starting after `last`. The list is empty if no more runs exist.
-///
-/// # Errors
-/// If the store can't read them.
-pub fn list_after(
-    view: &(impl View + ?Sized),
-    last: &str,
-    limit: usize,
-) -> Result<Vec<RunRecord>, StoreError> {
-    // A run's per-queue rows sort after the run's own row.
-    let mut name = match last {
-        "" => row_key(""),
-        last => queue_row_key(last, "\u{10ffff}"),
-    };
-    let mut runs: Vec<RunRecord> = Vec::new();
-    while let Some((next, row)) = view.next_expiring_row(&name)?
-        && let Some(key) = ExpiringKey::parse(&next)
-        && let ExpiringKey::Run(run) | ExpiringKey::RunQueue(run, _) = key
-    {
-        let known = Run::decode(row.value);
-        let known = known.map_err(|error| StoreError::corrupt("runs", error.to_string()))?;
-        match key {
-            ExpiringKey::RunQueue(of, queue) => {
-                if let Some((run, _, queues)) = runs.last_mut()
-                    && **run == *of
-                {
-                    queues.push((queue.into(), known));
-                }
-            }
-            _ if runs.len() == limit => break,
-            _ => runs.push((run.to_owned(), known, Vec::new())),
-        }
-        name = next;
-    }
-    Ok(runs)
-}
-
 /// Returns the expiry index entries of a run's per-queue rows, starting after the queue `after`.
 fn queue_rows_after(
     view: &(impl View + ?Sized),

@@ -9,7 +9,9 @@ pub mod group_counts;
 pub mod history_size;
 pub mod holds;
 pub mod keyed_limits;
+pub mod name_memory;
 pub mod queue_sizes;
+pub mod recent_runs;
 pub mod run_counts;
 pub mod usage;
 
@@ -27,6 +29,7 @@ use controls::{ControlChange, Controls};
 use counts::Counts;
 use documents::{Documents, FrozenDocuments};
 use history_size::HistorySize;
+use name_memory::{LiveNames, NameMemory};
 use queue_sizes::QueueSizes;
 use usage::Usage;
 
@@ -39,6 +42,7 @@ use usage::Usage;
 pub struct Ledger {
     header: Header,
     counts: Counts,
+    names: LiveNames,
     documents: Documents,
     figures: Stats,
     /// Queue settings, claim rate limiter state and limits, decoded from the documents.
@@ -70,6 +74,7 @@ impl Ledger {
         Ok(Self {
             header,
             taken: Usage::new(&controls, &counts),
+            names: LiveNames::new(&counts),
             counts,
             controls,
             documents,
@@ -90,6 +95,11 @@ impl Ledger {
     /// Live tasks by queue and state.
     pub fn counts(&self) -> &Counts {
         &self.counts
+    }
+
+    /// The estimated memory of the queues, states, keys and runs.
+    pub fn name_memory(&self) -> NameMemory {
+        NameMemory::new(self.names, &self.counts, &self.taken, &self.history)
     }
 
     /// All documents.
@@ -370,10 +380,12 @@ impl Ledger {
 
     fn count_task(&mut self, task: &Task) {
         self.counts.add_task(task);
+        self.names.increase(LiveNames::only_of(task, &self.counts));
         self.taken.add_task(&self.controls, task);
     }
 
     fn uncount_task(&mut self, task: &Task) -> Result<()> {
+        self.names.decrease(LiveNames::only_of(task, &self.counts));
         self.taken.remove_task(&self.controls, task);
         if self.counts.remove_task(task) {
             return Ok(());

@@ -6,6 +6,12 @@ use super::cow_map::CowMap;
 use super::group_counts::subtract_count;
 use crate::store::rows::{CountKey, DEAD, LaneCount, Name, Task, lane_name, split_lane};
 
+/// The number of lanes that [`RunCounts::lane_batch`] returns.
+const BATCH_LANES: usize = 100;
+
+/// A queue, a state, and their counts.
+pub type RunLane<'a> = (&'a str, &'a str, LaneCount);
+
 /// The counts of all runs that have live tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LiveRuns(CowMap<RunCounts>);
@@ -17,10 +23,20 @@ pub struct RunCounts {
     pub live: u64,
     /// Live tasks that are not dead, or that a worker holds.
     pub unfinished: u64,
+    /// Live tasks that a worker holds.
+    pub in_flight: u64,
+    /// Live tasks that are not dead, and can't be claimed yet.
+    delayed: u64,
     lanes: CowMap<LaneCount>,
 }
 
 impl RunCounts {
+    /// Live tasks that are not dead, and that a claim may take.
+    pub fn claimable(&self) -> u64 {
+        self.unfinished
+            .saturating_sub(self.in_flight + self.delayed)
+    }
+
     /// The counts by queue and state.
     pub fn lanes(&self) -> impl Iterator<Item = (&str, &str, LaneCount)> {
         let lanes = self.lanes.iter();
@@ -29,6 +45,23 @@ impl RunCounts {
             Some((queue, state, *count))
         })
     }
+
+    /// A bounded number of lanes, and where the next batch starts. The first one starts at the empty name.
+    pub fn lane_batch(&self, start: &str) -> (Vec<RunLane<'_>>, Option<Name>) {
+        let mut batch = Vec::new();
+        for (lane, count) in self.lanes.iter_from(start) {
+            if batch.len() == BATCH_LANES {
+                return (batch, Some(lane.clone()));
+            }
+            batch.extend(split_lane(lane).map(|(queue, state)| (queue, state, *count)));
+        }
+        (batch, None)
+    }
+}
+
+fn delayed(lane: &str, count: LaneCount) -> u64 {
+    let reported = split_lane(lane).map_or(count, |(_, state)| count.reported(state));
+    reported.delayed
 }
 
 fn unfinished(lane: &str, count: LaneCount) -> u64 {
@@ -92,6 +125,8 @@ impl LiveRuns {
             return false;
         }
         counts.live -= less.live;
+        counts.in_flight -= less.in_flight;
+        counts.delayed -= delayed(&lane, less);
         counts.unfinished -= unfinished(&lane, less);
         if counts.live == 0 {
             self.0.remove(run);
@@ -103,6 +138,8 @@ impl LiveRuns {
     pub fn add(&mut self, run: &Name, lane: &Name, more: LaneCount) {
         let counts = self.0.get_or_default(run);
         counts.live += more.live;
+        counts.in_flight += more.in_flight;
+        counts.delayed += delayed(lane, more);
         counts.unfinished += unfinished(lane, more);
         counts.lanes.get_or_default(lane).increase(more);
     }
@@ -122,5 +159,35 @@ impl LiveRuns {
             rows.extend(lanes.map(|(lane, ..)| CountKey::Run(run, lane).names()));
         }
         rows
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_and_totals_cover_each_lane_once() {
+        let count = LaneCount {
+            live: 7,
+            delayed: 2,
+            in_flight: 1,
+        };
+        let mut runs = LiveRuns::default();
+        let states = (0..2 * BATCH_LANES).map(|number| number.to_string());
+        for state in states.chain([DEAD.to_owned()]) {
+            runs.add(&"r".into(), &lane_name(&"q".into(), &state), count);
+        }
+        let counts = runs.get("r").unwrap();
+        assert_eq!((counts.in_flight, counts.claimable()), (201, 800));
+
+        let (mut batches, mut next) = (Vec::new(), Some(Name::default()));
+        while let Some(start) = next {
+            let (batch, rest) = counts.lane_batch(&start);
+            batches.push(batch);
+            next = rest;
+        }
+        assert_eq!(batches.len(), 3);
+        assert_eq!(batches.concat(), Vec::from_iter(counts.lanes()));
     }
 }

@@ -117,6 +117,11 @@ impl<'a> ExpiringKey<'a> {
         })
     }
 
+    /// Parses a stored key only if it is one of a run's, and costs almost nothing otherwise.
+    pub fn parse_run(name: &'a str) -> Option<Self> {
+        name.starts_with(RUN).then(|| Self::parse(name))?
+    }
+
     /// Whether a stored key belongs to a limit or to fair scheduling. Every lookup asks this, so it parses nothing.
     pub fn is_limit_state(name: &str) -> bool {
         name.starts_with(LIMIT) || name.starts_with(VIRTUAL_TIME)

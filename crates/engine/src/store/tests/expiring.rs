@@ -14,7 +14,7 @@ const VALUE_BYTES: usize = 100_000;
 const ROWS: usize = 30;
 
 /// Applies a log entry that the harness's log doesn't have.
-fn entry(store: &Store, changes: impl IntoIterator<Item = Change>) {
+pub(super) fn entry(store: &Store, changes: impl IntoIterator<Item = Change>) {
     let mut state = store.lock();
     let index = state.header().position.index + 1;
     state.begin_entry(Now::from_ns(1));

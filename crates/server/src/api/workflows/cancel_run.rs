@@ -3,7 +3,7 @@
 use tonic::Status;
 
 use super::get_run::validate_run_name;
-use crate::access::RoleScope;
+use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::request::authorization::CANCEL;
 use crate::api::request::backend::Backend;
@@ -27,21 +27,9 @@ pub async fn cancel(
     let node = &backend.node;
     validate_run_name(&request.run)?;
     let caller = terms.caller.clone();
-    let count = node.read(|view| {
-        let counts = view
-            .counts()
-            .runs()
-            .get(&request.run)
-            .filter(|_| !request.undo);
-        let lanes = counts.into_iter().flat_map(RunCounts::lanes);
-        let own = lanes.filter(|(queue, ..)| {
-            caller
-                .as_ref()
-                .is_none_or(|caller| caller.has_role(CANCEL, RoleScope::Queue(queue)))
-        });
-        Ok(own.map(|(.., count)| count.live).sum())
-    });
-    let tasks = saturating_i64(count.await.map_err(to_status)?);
+    let counts = node.read(|view| Ok(view.counts().runs().get(&request.run).cloned()));
+    let counts = counts.await.map_err(to_status)?.filter(|_| !request.undo);
+    let tasks = counts.map_or(0, |counts| count_cancelable(&counts, caller.as_deref()));
     let kind = Kind::CancelRun(durable::CancelRun {
         run: request.run,
         undo: request.undo,
@@ -63,4 +51,11 @@ pub async fn cancel(
         others_left,
     };
     Ok((response, is_known.into()))
+}
+
+fn count_cancelable(counts: &RunCounts, caller: Option<&Caller>) -> i64 {
+    let own = counts.lanes().filter(|(queue, ..)| {
+        caller.is_none_or(|caller| caller.has_role(CANCEL, RoleScope::Queue(queue)))
+    });
+    saturating_i64(own.map(|(.., count)| count.live).sum())
 }

@@ -2,6 +2,7 @@
 //! queues.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
 use tonic::Status;
 use uuid::Uuid;
@@ -25,7 +26,7 @@ use crate::queue::workflows::runs;
 use crate::read::joins;
 use crate::read::list::{Order, Scope, Search};
 use crate::read::queue_stats::count_suspended;
-use crate::store::rows::{DEAD, Direction, Task, TaskList};
+use crate::store::rows::{DEAD, Direction, Name, Task, TaskList};
 use crate::store::run_counts::{RunCounts, unfinished_in};
 use crate::store::{StoreError, StoreState, View};
 
@@ -160,13 +161,14 @@ async fn read_visible_run(
 ) -> Result<Option<VisibleRun>, Status> {
     let may_see = |queue: &str| sees_all || caller.has_role(INSPECT, RoleScope::Queue(queue));
     let look = |view: &dyn View| {
-        let lines = visible_lanes(view, run, &may_see)?;
-        Ok((runs::get(view, run)?, lines))
+        let counts = view.counts().runs().get(run).cloned();
+        Ok((runs::get(view, run)?, counts.unwrap_or_default()))
     };
-    let (known, lines) = node.read_local(look).map_err(to_status)?;
+    let (known, counts) = node.read_local(look).map_err(to_status)?;
     let Some(known) = known else {
         return Ok(None);
     };
+    let lines = visible_lanes(node, run, &counts, &may_see).await?;
     if sees_all && known.marks.is_empty() {
         return Ok(Some(VisibleRun::uniform(known, lines)));
     }
@@ -251,39 +253,35 @@ fn add_queue_totals(sum: &mut durable::Run, part: durable::Run) {
     }
 }
 
-fn visible_lanes(
-    view: &dyn View,
+async fn visible_lanes(
+    node: &Node,
     run: &str,
-    may_see: &dyn Fn(&str) -> bool,
-) -> Result<Vec<api::RunLine>, StoreError> {
-    let lanes = view
-        .counts()
-        .runs()
-        .get(run)
-        .into_iter()
-        .flat_map(RunCounts::lanes);
-    let mut looks = MAX_COMPARED_TASKS;
-    let lines = lanes
-        .filter(|(queue, ..)| may_see(queue))
-        .map(|(queue, state, line)| {
-            let line = line.reported(state);
-            let suspended = count_suspended(
-                view,
-                TaskList::Run { run },
-                (queue, state),
-                line.delayed,
-                &mut looks,
-            )?;
-            Ok(api::RunLine {
+    counts: &RunCounts,
+    may_see: &(dyn Fn(&str) -> bool + Sync),
+) -> Result<Vec<api::RunLine>, Status> {
+    let (mut lines, mut start, mut looks) = (Vec::new(), Name::default(), MAX_COMPARED_TASKS);
+    let scan = node.scan(|view| {
+        let (lanes, next) = counts.lane_batch(&start);
+        for (queue, state, line) in lanes.into_iter().filter(|(queue, ..)| may_see(queue)) {
+            let (line, list) = (line.reported(state), TaskList::Run { run });
+            let suspended = count_suspended(view, list, (queue, state), line.delayed, &mut looks)?;
+            lines.push(api::RunLine {
                 queue: queue.to_owned(),
                 state: state.to_owned(),
                 live: saturating_i64(line.live),
                 in_flight: saturating_i64(line.in_flight),
                 delayed: saturating_i64(line.delayed.saturating_sub(suspended)),
                 suspended: saturating_i64(suspended),
-            })
-        });
-    lines.collect()
+            });
+        }
+        let Some(next) = next else {
+            return Ok(ControlFlow::Break(()));
+        };
+        start = next;
+        Ok(ControlFlow::Continue(()))
+    });
+    scan.await.map_err(to_status)?;
+    Ok(lines)
 }
 
 /// A sample of the tasks that are in flight or claimable, starting with those that have been in that condition longest.
@@ -307,9 +305,10 @@ async fn oldest_pending_tasks(
             .read_local(|view| Ok(lane_filters(view, run, &lines)))
             .map_err(to_status)?,
     };
+    let queues: BTreeSet<&str> = lines.iter().map(|line| line.queue.as_str()).collect();
     let is_ours = |task: &Task| {
         let goes_on = task.is_in_flight() || (!task.is_delayed && *task.current_state != *DEAD);
-        goes_on && *task.extras.run == *run && lines.iter().any(|line| *line.queue == *task.queue)
+        goes_on && *task.extras.run == *run && queues.contains(&*task.queue)
     };
     let mut found = Vec::new();
     for filter in &filters {

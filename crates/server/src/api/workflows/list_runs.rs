@@ -1,12 +1,11 @@
 //! `ListRuns`: lists runs, including finished ones, with their progress and whether they are stuck.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tonic::Status;
 use uuid::Uuid;
-use xxhash_rust::xxh3::xxh3_128;
 
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses::saturating_i64;
@@ -15,24 +14,24 @@ use crate::api::monitoring::status_messages;
 use crate::api::request::authorization::READ;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
-use crate::clock;
 use crate::diagnostics::failure_counts::OrphanedTask;
 use crate::proto::durable::Run;
 use crate::proto::v1alpha1::{ListRunsRequest, ListRunsResponse, RunSummary, TaskFilter};
 use crate::queue::BulkProgress;
 use crate::queue::workflows::cancel_run::is_canceled_in;
-use crate::queue::workflows::runs::{self, RunRecord};
+use crate::queue::workflows::runs;
+use crate::read::run_cursor::RunCursor;
 use crate::read::stuck::{self, RunBlocker};
-use crate::store::rows::DEAD;
+use crate::store::recent_runs::RunPosition;
+use crate::store::rows::Name;
+use crate::store::run_counts::{RunCounts, unfinished_in};
 use crate::store::{StoreError, View};
 
 const METHOD: &str = "ListRuns";
 const STATES: [&str; 5] = ["stuck", "going_on", "dead", "completed", "canceled"];
 const DEFAULT_RUNS: usize = 100;
-/// The number of runs scanned per acquisition of the store lock.
-const SCAN_BATCH_SIZE: usize = 100;
-/// A batch ends early after this long, because explaining a stuck run loads the payloads of its tasks.
-const MAX_BATCH_TIME: Duration = Duration::from_millis(20);
+/// The number of a run's per-queue records that one step reads.
+const QUEUES_PER_STEP: usize = 20;
 
 /// Handles `ListRuns`.
 ///
@@ -64,66 +63,90 @@ pub async fn list(
     let after = page_token::decode("page_token", METHOD, &given, &request.page_token)?;
     backend.node.read(|_| Ok(())).await.map_err(to_status)?;
     let missed = backend.tally.orphaned_tasks().await.map_err(to_status)?;
-    let missed = count_by_run(&missed);
-    let mut newest = RunPage {
-        after: after.map(|after| (after.before_seq, after.uuid)),
-        most,
-        runs: BTreeMap::new(),
+    let mut search = RunSearch {
+        request: &request,
+        caller: &caller,
+        missed: count_by_run(&missed),
+        cursor: RunCursor::new(after.map(|after| (after.before_seq, after.uuid))),
+        current: None,
+        page: RunPage {
+            most,
+            runs: BTreeMap::new(),
+        },
     };
-    let mut last = String::new();
-    loop {
-        let piece = |view: &dyn View| {
-            let known = runs::list_after(view, &last, SCAN_BATCH_SIZE)?;
-            let name = known.last().map(|(name, ..)| name.clone());
-            let named = known
-                .into_iter()
-                .filter(|(name, ..)| name.contains(&request.search));
-            let until = clock::monotonic() + MAX_BATCH_TIME;
-            for known in named {
-                let (place, scanned) = (sort_key(&known), known.0.clone());
-                if newest.accepts(place)
-                    && let Some(run) = summarize(view, known, &caller, &missed)?
-                    && (request.state.is_empty() || run.state == request.state)
-                {
-                    newest.add(place, run);
-                }
-                if clock::monotonic() >= until {
-                    return Ok(Some(scanned));
-                }
-            }
-            Ok::<_, StoreError>(name)
-        };
-        let Some(name) = backend.node.read_local(piece).map_err(to_status)? else {
-            break;
-        };
-        last = name;
-        tokio::task::yield_now().await;
-    }
-    Ok(newest.into_response(&given))
+    let scan = backend.node.scan(|view| search.step(view));
+    scan.await.map_err(to_status)?;
+    Ok(search.page.into_response(&given))
 }
 
-/// A run's position in the list. The most recently started runs come first.
-type SortKey = (u64, Uuid);
+/// The search for one page.
+struct RunSearch<'a> {
+    request: &'a ListRunsRequest,
+    caller: &'a Caller,
+    missed: BTreeMap<&'a str, u64>,
+    cursor: RunCursor,
+    /// A run that has too many queues or states for one step.
+    current: Option<(RunPosition, RunTally)>,
+    page: RunPage,
+}
 
-/// The newest runs scanned so far: one page, plus the first run of the next page.
+impl RunSearch<'_> {
+    fn step(&mut self, view: &dyn View) -> Result<ControlFlow<()>, StoreError> {
+        let (caller, wanted) = (self.caller, self.request.state.as_str());
+        let sees_all = caller.has_role(READ, RoleScope::AllQueues);
+        let sees = |queue: &str| sees_all || caller.has_role(READ, RoleScope::Queue(queue));
+        if self.current.is_none() {
+            if self.page.is_full() && self.cursor.is_ordered() {
+                return Ok(ControlFlow::Break(()));
+            }
+            let ControlFlow::Continue(found) = self.cursor.step(view)? else {
+                return Ok(ControlFlow::Break(()));
+            };
+            if let Some((place, name)) = found
+                && self.page.accepts(place)
+                && self.may_match(view, &name)
+            {
+                self.current = RunTally::start(view, name, sees_all)?.map(|tally| (place, tally));
+            }
+        }
+        if let Some((place, mut tally)) = self.current.take() {
+            let missed = self.missed.get(tally.name.as_str()).copied().unwrap_or(0);
+            if !tally.advance(view, &sees)? {
+                self.current = Some((place, tally));
+            } else if let Some(run) = tally.summarize(view, missed, &sees)?
+                && (wanted.is_empty() || run.state == wanted)
+            {
+                self.page.add(place, run);
+            }
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// The part of the filter that needs no stored row.
+    fn may_match(&self, view: &dyn View, run: &str) -> bool {
+        let needs_tasks = matches!(self.request.state.as_str(), "stuck" | "going_on" | "dead");
+        run.contains(&self.request.search)
+            && (!needs_tasks || view.counts().runs().get(run).is_some())
+    }
+}
+
+/// The newest runs found so far: one page, plus the first run of the next page.
 struct RunPage {
-    /// The last run of the previous page.
-    after: Option<SortKey>,
     most: usize,
-    runs: BTreeMap<SortKey, RunSummary>,
+    runs: BTreeMap<RunPosition, RunSummary>,
 }
 
 impl RunPage {
-    fn accepts(&self, place: SortKey) -> bool {
-        let oldest = self
-            .runs
-            .first_key_value()
-            .filter(|_| self.runs.len() > self.most);
-        self.after.is_none_or(|after| place < after)
-            && oldest.is_none_or(|(oldest, _)| place > *oldest)
+    fn is_full(&self) -> bool {
+        self.runs.len() > self.most
     }
 
-    fn add(&mut self, place: SortKey, run: RunSummary) {
+    fn accepts(&self, place: RunPosition) -> bool {
+        let oldest = self.runs.first_key_value().filter(|_| self.is_full());
+        oldest.is_none_or(|(oldest, _)| place > *oldest)
+    }
+
+    fn add(&mut self, place: RunPosition, run: RunSummary) {
         self.runs.insert(place, run);
         if self.runs.len() > self.most + 1 {
             self.runs.pop_first();
@@ -132,7 +155,7 @@ impl RunPage {
 
     fn into_response(mut self, given: &TaskFilter) -> ListRunsResponse {
         let mut next_page_token = String::new();
-        if self.runs.len() > self.most {
+        if self.is_full() {
             self.runs.pop_first();
             if let Some((&(before_seq, uuid), _)) = self.runs.first_key_value() {
                 next_page_token =
@@ -146,12 +169,6 @@ impl RunPage {
     }
 }
 
-/// Orders runs by start time.
-fn sort_key((name, run, _): &RunRecord) -> SortKey {
-    let id = Uuid::from_u128(xxh3_128(name.as_bytes()));
-    (u64::try_from(run.first_ns).unwrap_or(0), id)
-}
-
 /// The number of each run's tasks that are held by missing workers.
 fn count_by_run(missed: &[OrphanedTask]) -> BTreeMap<&str, u64> {
     let mut runs = BTreeMap::new();
@@ -161,75 +178,115 @@ fn count_by_run(missed: &[OrphanedTask]) -> BTreeMap<&str, u64> {
     runs
 }
 
-/// Summarizes the part of a run that the caller may read; `None` if there is none.
-fn summarize(
-    view: &dyn View,
-    (name, sum, queues): RunRecord,
-    caller: &Caller,
-    missed: &BTreeMap<&str, u64>,
-) -> Result<Option<RunSummary>, StoreError> {
-    let sees_all = caller.has_role(READ, RoleScope::AllQueues);
-    let sees = |queue: &str| sees_all || caller.has_role(READ, RoleScope::Queue(queue));
-    let counts = view.counts().runs().get(&name);
-    let lanes = counts.into_iter().flat_map(|counts| counts.lanes());
-    let (mut live, mut in_flight, mut dead, mut unfinished) = (0, 0, 0, 0);
-    let mut ours: BTreeSet<&str> = BTreeSet::new();
-    for (queue, state, count) in lanes.filter(|(queue, ..)| sees(queue)) {
-        ours.insert(queue);
-        live += count.live;
-        in_flight += count.in_flight;
-        match *state == *DEAD {
-            true => {
-                dead += count.live - count.in_flight;
-                unfinished += count.in_flight;
+/// The totals of the part of a run that the caller may read.
+#[derive(Default)]
+struct RunTally {
+    name: String,
+    record: Run,
+    counts: RunCounts,
+    sees_all: bool,
+    /// Where to continue in the lanes and in the per-queue records; `None` once they are counted.
+    next_lane: Option<Name>,
+    last_queue: Option<Name>,
+    live: u64,
+    in_flight: u64,
+    unfinished: u64,
+    /// The sum of the visible per-queue records.
+    visible: Run,
+    has_queue: bool,
+    has_uncanceled_queue: bool,
+}
+
+impl RunTally {
+    fn start(view: &dyn View, name: String, sees_all: bool) -> Result<Option<Self>, StoreError> {
+        let Some(record) = runs::get(view, &name)? else {
+            return Ok(None);
+        };
+        let needs_queues = !sees_all || !record.marks.is_empty();
+        Ok(Some(Self {
+            counts: view.counts().runs().get(&name).cloned().unwrap_or_default(),
+            next_lane: Some(Name::default()),
+            last_queue: needs_queues.then(Name::default),
+            name,
+            record,
+            sees_all,
+            ..Self::default()
+        }))
+    }
+
+    /// Counts a bounded number of lanes and queues, and returns whether all are counted.
+    fn advance(
+        &mut self,
+        view: &dyn View,
+        sees: &dyn Fn(&str) -> bool,
+    ) -> Result<bool, StoreError> {
+        if let Some(start) = self.next_lane.take() {
+            let (lanes, next) = self.counts.lane_batch(&start);
+            self.next_lane = next;
+            for (queue, state, count) in lanes.into_iter().filter(|(queue, ..)| sees(queue)) {
+                self.live += count.live;
+                self.in_flight += count.in_flight;
+                self.unfinished += unfinished_in(state, count);
+                self.has_queue = true;
+                self.has_uncanceled_queue |= !is_canceled_in(&self.record, queue);
             }
-            false => unfinished += count.live,
         }
+        if let Some(after) = self.last_queue.take() {
+            let queues = runs::by_queue(view, &self.name, &after, QUEUES_PER_STEP)?;
+            let last = queues.get(QUEUES_PER_STEP - 1);
+            self.last_queue = last.map(|(queue, _)| queue.clone());
+            for (queue, part) in queues.iter().filter(|(queue, _)| sees(queue)) {
+                self.visible.submitted += part.submitted;
+                self.visible.completed += part.completed;
+                self.visible.canceled += part.canceled;
+                self.visible.expired += part.expired;
+                self.has_queue = true;
+                self.has_uncanceled_queue |= !is_canceled_in(&self.record, queue);
+            }
+        }
+        Ok(self.next_lane.is_none() && self.last_queue.is_none())
     }
-    let seen = queues.iter().filter(|(queue, _)| sees(queue));
-    let ended = match sees_all {
-        true => sum.clone(),
-        false => seen.clone().fold(Run::default(), |sum, (_, part)| Run {
-            submitted: sum.submitted + part.submitted,
-            completed: sum.completed + part.completed,
-            canceled: sum.canceled + part.canceled,
-            expired: sum.expired + part.expired,
-            ..sum
-        }),
-    };
-    ours.extend(seen.map(|(queue, _)| &**queue));
-    if ours.is_empty() && !sees_all {
-        return Ok(None);
+
+    /// `None` if the caller may read no part of the run. `missed` is the number of its tasks held by missing workers.
+    fn summarize(
+        self,
+        view: &dyn View,
+        missed: u64,
+        sees: &dyn Fn(&str) -> bool,
+    ) -> Result<Option<RunSummary>, StoreError> {
+        let ended = match (self.sees_all, self.has_queue) {
+            (true, _) => &self.record,
+            (false, true) => &self.visible,
+            (false, false) => return Ok(None),
+        };
+        let is_canceled = self.record.is_canceled || (self.has_queue && !self.has_uncanceled_queue);
+        let stuck = match self.unfinished > 0 && !is_canceled {
+            true => stuck_reason(view, &self.name, missed, sees)?.0,
+            false => String::new(),
+        };
+        let dead = self.live - self.unfinished;
+        let state = match (is_canceled, self.unfinished, dead) {
+            (true, ..) => "canceled",
+            (_, 1.., _) if !stuck.is_empty() => "stuck",
+            (_, 1.., _) => "going_on",
+            (_, _, 1..) => "dead",
+            _ => "completed",
+        };
+        let known = self.live + ended.completed + ended.canceled + ended.expired;
+        Ok(Some(RunSummary {
+            run: self.name,
+            state: state.to_owned(),
+            submitted: saturating_i64(ended.submitted.max(known)),
+            completed: saturating_i64(ended.completed),
+            canceled: saturating_i64(ended.canceled),
+            expired: saturating_i64(ended.expired),
+            in_flight: saturating_i64(self.in_flight),
+            dead: saturating_i64(dead),
+            first_time: self.record.first_ns,
+            last_time: self.record.last_ns,
+            stuck,
+        }))
     }
-    let is_canceled = sum.is_canceled
-        || (!ours.is_empty() && ours.iter().all(|queue| is_canceled_in(&sum, queue)));
-    let stuck = match unfinished > 0 && !is_canceled {
-        true => stuck_reason(view, &name, missed.get(&*name).copied().unwrap_or(0), &sees)?.0,
-        false => String::new(),
-    };
-    let state = match (is_canceled, unfinished, dead) {
-        (true, ..) => "canceled",
-        (_, 1.., _) if !stuck.is_empty() => "stuck",
-        (_, 1.., _) => "going_on",
-        (_, _, 1..) => "dead",
-        _ => "completed",
-    };
-    let submitted = ended
-        .submitted
-        .max(live + ended.completed + ended.canceled + ended.expired);
-    Ok(Some(RunSummary {
-        run: name,
-        state: state.to_owned(),
-        submitted: saturating_i64(submitted),
-        completed: saturating_i64(ended.completed),
-        canceled: saturating_i64(ended.canceled),
-        expired: saturating_i64(ended.expired),
-        in_flight: saturating_i64(in_flight),
-        dead: saturating_i64(dead),
-        first_time: sum.first_ns,
-        last_time: sum.last_ns,
-        stuck,
-    }))
 }
 
 /// Explains why a run is stuck; empty if it is not. Also returns the dead task that it waits for. `missed` is the

@@ -1,6 +1,7 @@
 //! Inserts and deletes expiring rows.
 
 use crate::store::error::{Result, StoreError};
+use crate::store::ledger::recent_runs::run_of;
 use crate::store::memtable::state::StoreState;
 use crate::store::rows::{ExpiringRow, Expiry, Footprint, Name, RowSizes};
 use crate::store::view::View;
@@ -25,8 +26,18 @@ impl StoreState {
         self.limit_rows.invalidate(key);
         self.tables.expiring.insert(key.clone(), row.clone());
         self.tables.expiries.insert(row.expiry(key), footprint);
+        self.recent_runs.insert(key, &row.value);
         self.awaited.notify(key);
         Ok(())
+    }
+
+    /// Completes the index of runs at startup. A lost value must not prevent that.
+    pub(in crate::store) fn index_large_runs(&mut self, keys: &[Name]) {
+        for key in keys {
+            let row = self.expiring_row(key).ok().flatten();
+            let value = row.map(|row| row.value).unwrap_or_default();
+            self.recent_runs.insert(key, &value);
+        }
     }
 
     pub(super) fn remove_expiring(&mut self, expiry: &Expiry, footprint: &Footprint) -> Result<()> {
@@ -39,6 +50,11 @@ impl StoreState {
         }
         if cfg!(debug_assertions) && matches!(self.expiring_row(&expiry.key), Ok(None)) {
             return Err(corrupt_row(&expiry.key, "is missing"));
+        }
+        if run_of(&expiry.key).is_some() {
+            let row = self.expiring_row(&expiry.key).ok().flatten();
+            let value = row.as_ref().map(|row| &*row.value);
+            self.recent_runs.remove(&expiry.key, value);
         }
         self.limit_rows.invalidate(&expiry.key);
         self.tables.expiries.remove(expiry);
