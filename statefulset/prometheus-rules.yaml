@@ -82,6 +82,15 @@ groups:
           runbook: >-
             Workers can still finish tasks, unless the disk is completely full. Expand the volume, or free space: let workers catch up, or purge tasks.
             The node accepts submits again automatically, and this alert resolves five minutes later.
+      - alert: CorndogsMemoryRejectsSubmits
+        expr: max_over_time(corndogs_memory_rejects_submits[5m]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} is rejecting submits, because keys, states, queues or runs have almost filled its memory."
+          runbook: >-
+            Workers can still finish tasks. `corndogs overview` shows what uses the memory. Let workers catch up, purge tasks, remove the setting that
+            creates the keys, or give the nodes more memory. The node accepts submits again automatically, and this alert resolves five minutes later.
       - alert: CorndogsRetentionAtRisk
         expr: max by (namespace, job) (corndogs_archive_retention_at_risk) > 0
         for: 5m

@@ -136,6 +136,7 @@ persistence:
 
 # Memory holds caches and the changes since the last checkpoint. The limit is enough for a million waiting tasks; see
 # docs/design/performance.md.
+# A node reads its limit, and rejects new keys, states, queues and runs before they exceed it; see docs/rules/resources.md.
 # There is no CPU limit: a throttled node looks like one with a slow disk.
 resources:
   requests:

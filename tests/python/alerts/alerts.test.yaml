@@ -156,6 +156,17 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="CorndogsDiskRejectsSubmits",alertstate="firing",instance="1",job="c",severity="critical"}', value: 1}]
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 146m, exp_samples: []}
 
+  - name: memory is almost full for ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'corndogs_memory_rejects_submits{job="c",instance="1"}', values: '0x9 1x9 0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 21m
+        exp_samples: [{labels: 'ALERTS{alertname="CorndogsMemoryRejectsSubmits",alertstate="firing",instance="1",job="c",severity="critical"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 26m, exp_samples: []}
+
   - name: the time is a month ahead of the only node's clock, and another node's clock was just set right
     interval: 1m
     input_series:

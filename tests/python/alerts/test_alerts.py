@@ -44,6 +44,7 @@ SIMULATED_ALERTS = {
     "CorndogsCallerLockedOut",
     "CorndogsDiskStalled",
     "CorndogsDiskRejectsSubmits",
+    "CorndogsMemoryRejectsSubmits",
 }
 RELAY_ALERTS = {"CorndogsRelayLags", "CorndogsRelayRefusedRows", "CorndogsNoRelay"}
 

@@ -1,7 +1,9 @@
 //! Determines which commands need more disk space. A node with an almost full disk rejects them, but accepts all
-//! others, since those finish tasks.
+//! others, since those finish tasks. [`memory`] does the same for memory.
 //!
 //! The node that receives a call makes this decision, so the state machine has no rule for it.
+
+pub mod memory;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -46,7 +48,7 @@ impl Default for Admission {
 }
 
 impl Node {
-    /// Rejects commands that the node's health or free space doesn't allow.
+    /// Rejects commands that the node's health, free space or memory doesn't allow.
     pub(super) fn check_admission(&self, commands: &[Command]) -> Result<(), NodeError> {
         let kinds = || commands.iter().filter_map(|command| command.kind.as_ref());
         let mut is_delayed = false;
@@ -64,10 +66,18 @@ impl Node {
                 && kinds().any(|kind| matches!(kind, Kind::Claim(_) | Kind::ClaimTasks(_)))
                 || kinds().any(has_long_error);
         }
+        if let Some(error) = kinds().find_map(|kind| self.memory_rejection(kind)) {
+            return Err(error);
+        }
         match is_delayed || self.has_outrun_disk_check() && self.any_grows(kinds())? {
             true => Err(NodeError::AwaitsSpace(DELAYED_MESSAGE.to_owned())),
             false => Ok(()),
         }
+    }
+
+    /// The error for a command that needs more memory than is left.
+    pub(super) fn memory_rejection(&self, kind: &Kind) -> Option<NodeError> {
+        self.memory.rejection(&self.store, kind)
     }
 
     /// Whether claims must wait until space is reclaimed.
@@ -77,6 +87,9 @@ impl Node {
 
     /// The error for a command that must wait until tasks have finished, on a node that accepts other writes.
     pub fn space_rejection(&self, command: &Command) -> Option<NodeError> {
+        if let Some(error) = self.memory_rejection(command.kind.as_ref()?) {
+            return Some(error);
+        }
         if self.health.accepts_all_writes() || self.makes_room.load(Ordering::Relaxed) {
             return None;
         }

@@ -188,6 +188,7 @@ async fn watch(node: Node, data_dir: PathBuf, has_other: Arc<AtomicBool>) {
             return;
         }
         *node.space.lock() = space;
+        node.memory.check(&node.store);
         let (now, why) = evaluate_space(&node, space, refusal, &data_dir, room);
         let can_reclaim = !has_other.load(Ordering::Relaxed) && can_reclaim_space(&node, space);
         // Space may fail to return, as when the log is kept for a peer that is down. Callers must then see the cause.

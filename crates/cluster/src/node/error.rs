@@ -7,7 +7,7 @@ pub enum NodeError {
     /// Nothing was done; safe to retry.
     #[error("{0}; nothing was done")]
     Unavailable(String),
-    /// Nothing was done: the command needs more disk space. The node still accepts commands that finish tasks.
+    /// Nothing was done: the command needs more disk space or memory. The node still accepts commands that finish tasks.
     #[error("{0}; nothing was done")]
     DiskFull(String),
     /// Like [`Self::DiskFull`], but the command is likely to be accepted soon.
@@ -16,6 +16,9 @@ pub enum NodeError {
     /// Nothing was done, and a retry can't succeed: the command exceeds the node's size limit.
     #[error("{0}; nothing was done")]
     TooLarge(String),
+    /// Nothing was done: a setting would need more memory than the node has left.
+    #[error("{0}; nothing was done")]
+    ExceedsMemory(String),
     /// Nothing was done: the cluster version is too low for the command.
     #[error("{0}; nothing was done")]
     TooEarly(String),

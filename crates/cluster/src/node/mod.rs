@@ -61,6 +61,7 @@ use crate::store::{DiskSpace, Store, StoreError, View};
 pub use backups::LastBackup;
 pub use claim::{ClaimCall, NextClaim, claim_in};
 pub use clock_skew::describe_skew;
+pub use disk_growth::memory::MemoryGuard;
 pub use disk_space::reserve_bytes;
 use disk_stall::DiskMonitor;
 pub use error::NodeError;
@@ -125,6 +126,7 @@ pub struct NodeInner {
     /// Whether space is low only because of data that is being compacted.
     makes_room: AtomicBool,
     admission: disk_growth::Admission,
+    memory: MemoryGuard,
     /// The observed clock skew.
     clocks: Mutex<clock_skew::SkewState>,
     /// Decides whether a schedule may submit its task. No schedule runs until this is set.
@@ -329,6 +331,11 @@ impl Node {
     /// The space on the data directory's disk.
     pub fn space(&self) -> DiskSpace {
         *self.space.lock()
+    }
+
+    /// The memory for the state's queues, states, keys and runs.
+    pub fn memory(&self) -> &MemoryGuard {
+        &self.memory
     }
 
     /// The memory for deliveries.

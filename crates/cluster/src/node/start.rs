@@ -37,6 +37,8 @@ pub struct NodeOptions {
     pub history: HistoryOptions,
     /// The maximum size of a payload, in bytes.
     pub max_payload: u64,
+    /// The memory that the process may use, in bytes; `None` means unlimited.
+    pub max_memory: Option<u64>,
     /// Log entries between snapshots.
     pub snapshot_every: u64,
     /// How often all rows on disk are read and verified; `None` means never.
@@ -94,6 +96,7 @@ impl Node {
             room: Mutex::default(),
             makes_room: AtomicBool::default(),
             admission: super::disk_growth::Admission::default(),
+            memory: super::MemoryGuard::new(options.max_memory),
             clocks: Mutex::default(),
             uptime: Mutex::default(),
             may_tick: OnceLock::new(),

@@ -28,6 +28,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 pub use cluster_name::ClusterName;
+pub(crate) use memory_limit::memory_limit;
 pub use options::{ConfigOption, OPTIONS};
 use origin::{CONFIG_ENV_VAR, invalid_value};
 pub use origin::{ConfigError, Origin, OverriddenValue, Setting};

@@ -89,6 +89,8 @@ pub struct Config {
     pub log_retention: Duration,
     /// The size limit of task logs.
     pub max_logs: SizeLimit,
+    /// The memory that the process may use.
+    pub max_memory: SizeLimit,
     /// Threads that serve connections; `None` derives the number from the cores.
     pub io_threads: Option<usize>,
     /// The maximum size of a task's payload, in bytes.
@@ -183,6 +185,7 @@ impl Default for Config {
             max_results: SizeLimit::Auto,
             log_retention: Duration::from_secs(7 * 24 * 3600),
             max_logs: SizeLimit::Auto,
+            max_memory: SizeLimit::Auto,
             io_threads: None,
             max_payload: 1 << 20,
             max_message: 16 << 20,

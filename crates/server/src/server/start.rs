@@ -378,6 +378,7 @@ fn node_options(config: &Config) -> NodeOptions {
     NodeOptions {
         timeout_sweep: config.timeout_sweep,
         max_payload: config.max_payload as u64,
+        max_memory: crate::config::memory_limit(config.max_memory),
         as_original: config.as_original,
         agreed_version: config.agreed_version(),
         history: HistoryOptions {

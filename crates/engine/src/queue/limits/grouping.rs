@@ -14,7 +14,11 @@ use crate::store::rows::{Extras, Name, Task, group_key};
 use crate::version;
 
 /// Whether a task needs a run so that a limit by `run` counts it.
-fn needs_run(view: &impl View, queue: &str, metadata: &BTreeMap<String, String>) -> bool {
+pub(super) fn needs_run(
+    view: &impl View,
+    queue: &str,
+    metadata: &BTreeMap<String, String>,
+) -> bool {
     let mut limits = view.controls().limits().for_queue(queue);
     limits.any(|limit| limit.kept.by.iter().any(|key| key == "run"))
         && metadata.get("run").is_none_or(String::is_empty)
@@ -109,18 +113,24 @@ pub(super) fn needs_padding(view: &impl View, queue: &str, depth: usize) -> bool
     depth > padded && view.has(version::SHARED_MISSING_KEYS)
 }
 
-/// Returns the group of a task with these fields, and whether the queue's `order_by` applies to the task.
-pub(crate) fn compute_group(view: &impl View, queue: &str, extras: &Extras) -> (Name, bool) {
-    let run = match view.has(version::GROUPS_BY_RUN) {
+/// Joins a task's values for these keys, up to the first that it lacks.
+pub(super) fn join_values(keys: &[String], extras: &Extras, groups_by_run: bool) -> String {
+    let run = match groups_by_run {
         true => &*extras.run,
         false => "",
     };
-    let values = view.controls().group_keys(queue).iter().map(|key| {
+    let values = keys.iter().map(|key| {
         let value = extras.metadata.get(key).map(String::as_str);
         let value = value.filter(|value| !value.is_empty());
         value.unwrap_or(if key == "run" { run } else { "" })
     });
-    let mut name = group_key::join(values.take_while(|value| !value.is_empty()));
+    group_key::join(values.take_while(|value| !value.is_empty()))
+}
+
+/// Returns the group of a task with these fields, and whether the queue's `order_by` applies to the task.
+pub(crate) fn compute_group(view: &impl View, queue: &str, extras: &Extras) -> (Name, bool) {
+    let keys = view.controls().group_keys(queue);
+    let mut name = join_values(keys, extras, view.has(version::GROUPS_BY_RUN));
     let control = view.controls().get(queue);
     let order = control.map_or(0, |control| control.settings.order_by.len());
     let is_in_order = order > 0 && group_key::depth(&name) >= order;

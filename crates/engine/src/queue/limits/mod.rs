@@ -6,6 +6,7 @@ mod fair_groups;
 pub(crate) mod fair_queues;
 pub(crate) mod group_review;
 pub(crate) mod grouping;
+pub mod memory_growth;
 pub(super) mod ordering;
 pub(crate) mod oversized;
 pub(super) mod paid_costs;

@@ -131,6 +131,11 @@ impl Usage {
         self.0.get(measure).into_iter().flatten()
     }
 
+    /// The number of keys with nonzero usage, summed over all scopes.
+    pub fn key_count(&self) -> usize {
+        self.0.values().map(|keys| keys.len()).sum()
+    }
+
     /// Counts one more task.
     pub fn add_task(&mut self, controls: &Controls, task: &Task) {
         if controls.is_empty() {

@@ -129,7 +129,7 @@ impl Entry {
 
     /// Whether it concerns a node, which `subject` names. The queues' detectors know nothing about those.
     pub fn is_about_node(&self) -> bool {
-        matches!(&*self.kind, "disk" | "quorum" | "node")
+        matches!(&*self.kind, "disk" | "memory" | "quorum" | "node")
     }
 
     pub fn decode(mut state: StoredIncident) -> Result<Self, StoreError> {

@@ -135,6 +135,21 @@ fn write_space(text: &mut MetricsText, node: &Node) {
         "1 while the node rejects submits for lack of disk space",
         u8::from(node.disk_rejects_submits()),
     );
+    text.gauge(
+        "corndogs_memory_names_bytes",
+        "Estimated memory for the keys, states, queues and runs of tasks, in bytes",
+        node.memory().used_bytes(),
+    );
+    text.gauge(
+        "corndogs_memory_names_max_bytes",
+        "Estimated memory above which new keys, states, queues and runs are rejected, in bytes; 0 if there is no limit",
+        node.memory().budget_bytes().unwrap_or(0),
+    );
+    text.gauge(
+        "corndogs_memory_rejects_submits",
+        "1 while the node rejects submits for lack of memory",
+        u8::from(node.memory().problem().is_some()),
+    );
 }
 
 fn write_replication(text: &mut MetricsText, node: &Node) {

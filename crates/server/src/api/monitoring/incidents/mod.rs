@@ -120,7 +120,7 @@ fn replace_disk_incident(backend: &Backend, incidents: &mut Vec<Incident>) {
 
 fn rank(incident: &Incident) -> impl Ord + use<> {
     let (group, size) = match (incident.until, &*incident.kind) {
-        (0, "disk" | "quorum") => (0, i64::MAX),
+        (0, "disk" | "memory" | "quorum") => (0, i64::MAX),
         (0, "retention" | "node") => (0, i64::MAX - 1),
         // Dead tasks rank lower, because they were already reported or died long ago.
         (0, "dead") => (1, incident.tasks),

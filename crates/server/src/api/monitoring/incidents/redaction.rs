@@ -19,6 +19,7 @@ const KINDS_WITHOUT_CONTENT: &[&str] = &[
     "evicted",
     "expired",
     "issuer",
+    "memory",
     "node",
     "paused",
     "paused_function",

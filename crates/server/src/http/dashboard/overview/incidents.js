@@ -45,7 +45,7 @@ function SuggestedAction({ incident, may, again }) {
     const resume = async () => { for (const queue of queues) await call("SetQueue", { queue, paused: false }); };
     return html`<${ActionButton} run=${resume} ask=${confirmResume(queues.join(", "), () => tasks)} dismiss="Keep paused" done=${again} disabled=${!may("operate")}>Resume</${ActionButton}>`;
   }
-  if (["node", "quorum", "disk", "backup", "certificate", "config", "issuer"].includes(kind)) return html`<a href=${link("cluster")}>Show nodes</a>`;
+  if (["node", "quorum", "disk", "memory", "backup", "certificate", "config", "issuer"].includes(kind)) return html`<a href=${link("cluster")}>Show nodes</a>`;
   if (kind === "denied") return show("denials", link("audit", "", { find: incident.subject }));
   const page = subjectPage(incident);
   if (page) return show(...page);

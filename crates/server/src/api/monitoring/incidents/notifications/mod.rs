@@ -23,6 +23,7 @@ pub fn start(backend: &Arc<Backend>, files: NodeFiles) {
     for kind in [
         Kind::Quorum,
         Kind::Disk,
+        Kind::Memory,
         Kind::Certificate,
         Kind::Config,
         Kind::Issuer,

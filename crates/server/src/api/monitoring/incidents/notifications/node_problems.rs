@@ -19,6 +19,7 @@ pub struct NodeFiles {
 pub enum Kind {
     Quorum,
     Disk,
+    Memory,
     Certificate,
     Config,
     Issuer,
@@ -29,6 +30,7 @@ impl Kind {
         match self {
             Self::Quorum => "quorum",
             Self::Disk => "disk",
+            Self::Memory => "memory",
             Self::Certificate => "certificate",
             Self::Config => "config",
             Self::Issuer => "issuer",
@@ -57,6 +59,7 @@ impl Kind {
                 Health::Tight(why) | Health::ReadOnly(why) => why.to_string(),
                 _ => "the disk is almost full".to_owned(),
             },
+            Self::Memory => node.memory().problem()?,
             Self::Certificate => expiring_certificate(files, node.clock().now().wall_ns).await?,
             Self::Issuer => backend.permits.guard.issuer_problem()?,
             Self::Config => {
@@ -85,7 +88,7 @@ impl Kind {
                             && !peer.is_disk_stalled
                     }
                     Self::Disk => peer.is_disk_almost_full(),
-                    Self::Certificate | Self::Config | Self::Issuer => false,
+                    Self::Memory | Self::Certificate | Self::Config | Self::Issuer => false,
                 }
         })
     }

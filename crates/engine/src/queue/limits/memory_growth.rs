@@ -1,0 +1,208 @@
+//! Predicts whether a command adds names, which need [memory](crate::store::name_memory). A node that is short of memory
+//! asks this before it proposes the command, so none of it is a rule of the state machine.
+//!
+//! Names come and go in every healthy queue, as it runs empty and fills again. A name therefore counts only among many
+//! of its kind, and ordinary queues keep working while another one has used up the memory.
+
+use std::collections::HashSet;
+
+use uuid::Uuid;
+
+use super::{grouping, regroup};
+use crate::proto::durable::{
+    Complete, Effects, Regroup, SetQueue, Submit, Target, Update, bulk, command::Kind,
+};
+use crate::store::cow_map::CowMap;
+use crate::store::name_memory::cost;
+use crate::store::rows::{Direction, Extras, Task, TaskList, group_key};
+use crate::store::{Change, View};
+
+/// More states or keys than this in one queue are many.
+const FEW_PER_QUEUE: usize = 64;
+/// More queues or runs than this are many.
+const FEW: usize = 1000;
+/// How many of a queue's tasks show whether each one has its own key.
+const SAMPLE_TASKS: usize = 1000;
+/// Stands for a run that is named after its first task.
+const OWN_RUN: &str = "00000000-0000-0000-0000-000000000000";
+
+/// Whether a command adds names other than by advancing an accepted task.
+pub fn work_adds_names(view: &impl View, kind: &Kind) -> bool {
+    let adds = |submit: &Submit| new_names(view, submit) > 0;
+    match kind {
+        Kind::Submit(submit) => adds(submit),
+        Kind::SubmitTasks(batch) => batch.tasks.iter().any(adds),
+        Kind::SendMessage(send) => send.submit.iter().any(adds),
+        Kind::Regroup(step) => regroup_adds_keys(view, step),
+        Kind::Bulk(step) => matches!(&step.act, Some(bulk::Act::Change(change))
+            if has_many_keys(view, &change.new_queue)
+                && !view.controls().group_keys(&change.new_queue).is_empty()),
+        _ => false,
+    }
+}
+
+/// Whether a command advances a task, and adds more names than that frees. `effects` are those of the command.
+pub fn task_adds_names(view: &impl View, kind: &Kind, effects: Option<&Effects>) -> bool {
+    let adds = |submit: &Submit| new_names(view, submit) > 0;
+    match kind {
+        Kind::Update(update) => move_adds_names(view, update),
+        Kind::Complete(complete) => completion_adds_names(view, complete),
+        Kind::CompleteTasks(batch) => batch.tasks.iter().any(|it| completion_adds_names(view, it)),
+        Kind::Suspend(suspend) => suspend.waits.iter().flat_map(|wait| &wait.child).any(adds),
+        _ => effects.is_some_and(|effects| effects.tasks.iter().any(adds)),
+    }
+}
+
+/// The memory that a new setting or limit is expected to need, if that exceeds `free_bytes`.
+pub fn oversized_setting(view: &impl View, kind: &Kind, free_bytes: u64) -> Option<u64> {
+    let too_much = |bytes: u64| (bytes > free_bytes).then_some(bytes);
+    match kind {
+        Kind::SetQueue(set) => {
+            let keys = new_grouping(view, set)?;
+            let tasks = view.counts().queue(&set.queue)?.total;
+            let bytes = too_much(tasks * (cost::KEY + cost::KEY_USAGE))?;
+            has_key_per_task(view, &set.queue, keys).then_some(bytes)
+        }
+        // It counts the existing keys immediately. Its regrouping can pause, because claims don't wait for it.
+        Kind::SetLimit(set) if !set.remove && !set.by.is_empty() => {
+            let controls = view.controls();
+            let is_counted = |queue: &str| {
+                (set.queues.is_empty() || set.queues.iter().any(|name| name == queue))
+                    && controls.group_keys(queue).len() == set.by.len()
+                    && has_many_keys(view, queue)
+            };
+            let mut queues = view.counts().groups().queues();
+            let bytes = too_much(view.ledger().name_memory().live.keys * cost::KEY_USAGE)?;
+            let is_new = controls.limits().get(&set.name).is_none();
+            (is_new && queues.any(|(queue, _)| is_counted(queue))).then_some(bytes)
+        }
+        _ => None,
+    }
+}
+
+/// The keys by which a command groups a queue more finely than before, or differently.
+fn new_grouping<'a>(view: &impl View, set: &'a SetQueue) -> Option<&'a [String]> {
+    let keys = match (&set.order_by, &set.group_by) {
+        (Some(order), _) if !order.keys.is_empty() => order.keys.as_slice(),
+        (_, Some(key)) if !key.is_empty() => std::slice::from_ref(key),
+        _ => return None,
+    };
+    (!view.controls().group_keys(&set.queue).starts_with(keys)).then_some(keys)
+}
+
+/// Whether no two tasks of a sample share their values for these keys. Counting all values would take too long.
+fn has_key_per_task(view: &impl View, queue: &str, keys: &[String]) -> bool {
+    let list = TaskList::Queue { queue };
+    let Ok(page) = view.list_page(list, None, Direction::Forward, SAMPLE_TASKS) else {
+        return false;
+    };
+    let mut seen = HashSet::new();
+    let mut tasks = page.uuids.iter().filter_map(|uuid| view.live(*uuid).ok()?);
+    tasks.all(|task| seen.insert(grouping::join_values(keys, &task.extras, true)))
+        && seen.len() > FEW_PER_QUEUE
+}
+
+/// A step that only shortens keys, as after the removal of a setting, adds none.
+fn regroup_adds_keys(view: &impl View, step: &Regroup) -> bool {
+    let Ok((_, changes)) = regroup::step(view, step.clone()) else {
+        return false;
+    };
+    changes.iter().any(|change| {
+        let Change::Replace { before, after } = change else {
+            return false;
+        };
+        let (earlier, key) = (&*before.extras.group, &*after.extras.group);
+        !earlier.starts_with(group_key::without_side_lane(key))
+            && tasks_with_key(view, &after.queue, &after.current_state, key) == 0
+    })
+}
+
+fn move_adds_names(view: &impl View, update: &Update) -> bool {
+    let state = update.new_state.as_str();
+    let moves = !update.keeps_state && !state.is_empty();
+    moves
+        && with_task(view, update.target.as_ref(), |task| {
+            new_lanes(view, &task.queue, state, &task.extras.group) > freed_names(view, task)
+        })
+}
+
+fn completion_adds_names(view: &impl View, complete: &Complete) -> bool {
+    let effects = complete.effects.iter().flat_map(|effects| &effects.tasks);
+    let next = complete.next_task.iter().chain(&complete.further_tasks);
+    let added: usize = next.chain(effects).map(|it| new_names(view, it)).sum();
+    let target = complete.target.as_ref();
+    added > 0 && with_task(view, target, |task| added > freed_names(view, task))
+}
+
+/// False if the task doesn't exist, because the command then changes nothing.
+fn with_task(view: &impl View, target: Option<&Target>, test: impl Fn(&Task) -> bool) -> bool {
+    let uuid = target.and_then(|target| Uuid::from_slice(&target.uuid).ok());
+    let task = uuid.and_then(|uuid| view.live(uuid).ok().flatten());
+    task.is_some_and(|task| test(&task))
+}
+
+fn new_names(view: &impl View, submit: &Submit) -> usize {
+    let (counts, queue) = (view.counts(), submit.queue.as_str());
+    let archive = view.ledger().history().archive();
+    let is_new_queue = counts.queue(queue).is_none()
+        && archive.get(queue).is_none()
+        && (has_many(counts.queues()) || has_many(archive));
+    let is_new_run = !submit.run.is_empty()
+        && counts.runs().get(&submit.run).is_none()
+        && counts.runs().iter().nth(FEW).is_some();
+    // A limit by `run` gives a task without a run its own.
+    let has_own_run = submit.run.is_empty() && grouping::needs_run(view, queue, &submit.metadata);
+    let run = if has_own_run {
+        OWN_RUN
+    } else {
+        submit.run.as_str()
+    };
+    let extras = Extras {
+        metadata: submit.metadata.clone(),
+        run: run.into(),
+        ..Extras::default()
+    };
+    let (key, _) = grouping::compute_group(view, queue, &extras);
+    let lanes = new_lanes(view, queue, &submit.current_state, &key);
+    usize::from(is_new_queue) + usize::from(is_new_run) + lanes
+}
+
+/// How many of a state and a key in that state are new.
+fn new_lanes(view: &impl View, queue: &str, state: &str, key: &str) -> usize {
+    let is_new_state = view.counts().live(queue, state) == 0 && has_many_states(view, queue);
+    let is_new_key = !key.is_empty()
+        && tasks_with_key(view, queue, state, key) == 0
+        && has_many_keys(view, queue);
+    usize::from(is_new_state) + usize::from(is_new_key)
+}
+
+/// How many of its state and key a task frees. Its claim has added them unless it emptied the state that it came from.
+fn freed_names(view: &impl View, task: &Task) -> usize {
+    let (queue, key) = (&*task.queue, &*task.extras.group);
+    let is_last = |tasks: &dyn Fn(&str) -> u64| {
+        tasks(&task.current_state) == 1
+            && (!task.is_in_flight() || tasks(&task.auto_target_state) == 0)
+    };
+    let state = is_last(&|state| view.counts().live(queue, state)) && has_many_states(view, queue);
+    let key =
+        is_last(&|state| tasks_with_key(view, queue, state, key)) && has_many_keys(view, queue);
+    usize::from(state) + usize::from(key)
+}
+
+fn tasks_with_key(view: &impl View, queue: &str, state: &str, key: &str) -> u64 {
+    view.counts().groups().lane(queue, state, key).live
+}
+
+fn has_many<V>(names: &CowMap<V>) -> bool {
+    names.iter().nth(FEW).is_some()
+}
+
+fn has_many_states(view: &impl View, queue: &str) -> bool {
+    let counts = view.counts().queue(queue);
+    counts.is_some_and(|counts| counts.states.iter().nth(FEW_PER_QUEUE).is_some())
+}
+
+fn has_many_keys(view: &impl View, queue: &str) -> bool {
+    let groups = view.counts().groups().queue(queue);
+    groups.is_some_and(|groups| groups.lanes().nth(FEW_PER_QUEUE).is_some())
+}
