@@ -68,11 +68,11 @@ def submit(node: Node, tasks: int) -> None:
         node.call("SubmitTasks", pb.SubmitTasksRequest(tasks=[task] * min(BATCH, tasks - first)), pb.SubmitTasksResponse)
 
 
-def suspend(node: Node, tasks: int) -> str:
+def suspend(channel: grpc.Channel, queue_name: str, tasks: int) -> str:
     """Claims and suspends the tasks over one worker stream. Returns the uuid of the first."""
     requests: queue.SimpleQueue[Any] = queue.SimpleQueue()
-    requests.put(pb.WorkRequest(hello={"claim": {"queue": "agents", "override_timeout": 600}}, credit=CREDIT))
-    work = node.channel.stream_stream(SERVICE + "Work", pb.WorkRequest.SerializeToString, pb.WorkResponse.FromString)
+    requests.put(pb.WorkRequest(hello={"claim": {"queue": queue_name, "override_timeout": 600}}, credit=CREDIT))
+    work = channel.stream_stream(SERVICE + "Work", pb.WorkRequest.SerializeToString, pb.WorkResponse.FromString)
     first, claimed, suspended = "", 0, 0
     try:
         for response in work(iter(requests.get, None), timeout=600):
@@ -97,7 +97,7 @@ def fill(node: Node, tasks: int) -> str:
     began = time.monotonic()
     with ThreadPoolExecutor(1) as pool:
         submitted = pool.submit(submit, node, tasks)
-        first = suspend(node, tasks)
+        first = suspend(node.channel, "agents", tasks)
         submitted.result()
     print(f"{tasks} tasks were submitted, claimed and suspended in {time.monotonic() - began:.1f} s", flush=True)
     return first
