@@ -114,6 +114,10 @@ impl ViewMut for StoreState {
         self.in_entry = false;
         let header = self.ledger.header();
         self.hashes.record(header.position.index, header.state_hash);
+        // Stale bounds are still correct, and the next search encounters a store error itself.
+        if let Ok(disk) = self.disk() {
+            let _ = self.tables.timers.limit_stale_bounds(disk);
+        }
         Ok(())
     }
 }

@@ -26,6 +26,6 @@ mod span_collector;
 pub mod state;
 pub mod tables;
 pub mod task_lists;
-mod timers;
+pub mod timers;
 mod update_offers;
 pub mod waiters;

@@ -347,9 +347,6 @@ impl StoreState {
 
     /// Discards the indexes' lookup hints for queues that no longer need them.
     fn prune_lookup_hints(&mut self) {
-        let counts = self.ledger.counts();
-        let timers = &mut self.tables.timers;
-        timers.retain_queues(counts.queues().len(), |queue| counts.queue(queue).is_some());
         self.tables.ready.retain_skipped(|queue| {
             let expired = TimerRange {
                 queue: Some(queue),

@@ -3,7 +3,8 @@
 //!
 //! To find due timers without visiting every queue, a lower bound for the first timer of each lane is kept in memory.
 //! Removing a timer leaves the bound unchanged, which keeps completions cheap; a search corrects the bounds that it
-//! encounters. Results are exact even if the bounds are stale.
+//! encounters. Results are exact even if the bounds are stale. A log entry that leaves too many stale bounds corrects
+//! them all, so that no search has to visit every queue.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -19,6 +20,9 @@ use crate::store::error::Result;
 use crate::store::rows::{Deadline, Name, Table, Timer};
 use crate::store::view::TimerRange;
 
+/// The maximum number of stale bounds of each kind between log entries. Correcting one costs a lookup.
+pub const MAX_STALE_BOUNDS: usize = 256;
+
 /// The running timers of all tasks.
 #[derive(Debug, Default)]
 pub struct Timers {
@@ -33,10 +37,14 @@ struct LowerBounds {
     by_queue: HashMap<Name, Deadline, RandomState>,
     /// Two queues have the same bound after a task has moved between them.
     in_order: BTreeSet<(Deadline, Name)>,
+    /// The queues whose bound may be earlier than their first timer.
+    stale: BTreeSet<Name>,
 }
 
 impl LowerBounds {
+    /// Records a queue's first timer.
     fn set(&mut self, queue: &Name, bound: Option<Deadline>) {
+        self.stale.remove(queue);
         let before = match bound {
             Some(bound) => self.by_queue.insert(queue.clone(), bound),
             None => self.by_queue.remove(queue),
@@ -67,8 +75,11 @@ impl Timers {
     pub fn set(&mut self, queue: &Name, timer: Timer, due: Deadline, uuid: Option<Uuid>) {
         self.index.set(queue, timer.lane(), due, uuid);
         let bounds = self.bounds[timer as usize].get_mut();
-        if uuid.is_some() && bounds.by_queue.get(queue).is_none_or(|bound| due < *bound) {
+        let bound = bounds.by_queue.get(queue).copied();
+        if uuid.is_some() && bound.is_none_or(|bound| due < bound) {
             bounds.set(queue, Some(due));
+        } else if uuid.is_none() && bound == Some(due) {
+            bounds.stale.insert(queue.clone());
         }
     }
 
@@ -161,17 +172,25 @@ impl Timers {
         Ok(None)
     }
 
-    /// Drops the bounds of queues that no longer exist, once they are the majority. The work therefore follows the number
-    /// of queues that have disappeared, not that of the `existing` ones.
-    pub fn retain_queues(&mut self, existing: usize, exists: impl Fn(&str) -> bool) {
-        for bounds in &mut self.bounds {
-            let LowerBounds { by_queue, in_order } = bounds.get_mut();
-            if by_queue.len() <= 2 * existing {
+    /// Corrects the stale bounds if there are too many. This also drops those of queues that no longer exist.
+    pub fn limit_stale_bounds(&self, disk: &Checkpoint) -> Result<()> {
+        for timer in Timer::ALL {
+            let mut bounds = self.bounds[timer as usize].borrow_mut();
+            if bounds.stale.len() <= MAX_STALE_BOUNDS {
                 continue;
             }
-            by_queue.retain(|queue, _| exists(queue));
-            in_order.retain(|(_, queue)| by_queue.contains_key(queue));
+            while let Some(queue) = bounds.stale.first().cloned() {
+                let first = self.index.next(&queue, timer.lane(), None, disk)?;
+                bounds.set(&queue, first.map(|(due, _)| due));
+            }
         }
+        Ok(())
+    }
+
+    /// The number of queues with a bound.
+    #[cfg(test)]
+    pub fn bound_count(&self, timer: Timer) -> usize {
+        self.bounds[timer as usize].borrow().in_order.len()
     }
 
     /// As [`Index::check`].

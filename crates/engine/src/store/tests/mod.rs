@@ -17,4 +17,5 @@ mod scrub;
 mod sessions;
 mod snapshot;
 mod state_lock;
+mod timer_bounds;
 mod views;
