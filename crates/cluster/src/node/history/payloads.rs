@@ -64,10 +64,12 @@ async fn purge(node: &Node) -> Result<(), NodeError> {
     let pause = PAUSE_PER_QUEUE.saturating_mul(u32::try_from(oldest.len()).unwrap_or(u32::MAX));
     let due = node.scan_each(oldest.into_values(), |view, row: KeptRow| {
         let before_ns = cutoff_ns(view, &row.queue, now_ns)?;
-        Ok((row.since_ns < before_ns).then_some((row.queue, before_ns)))
+        Ok((row.since_ns < before_ns).then_some(row.queue))
     });
-    let due: Vec<(Name, i64)> = due.await?.into_iter().flatten().collect();
-    for (queue, before_ns) in due {
+    let due: Vec<Name> = due.await?.into_iter().flatten().collect();
+    for queue in due {
+        // The retention may have been extended while earlier queues were purged.
+        let before_ns = node.read_local(|view| cutoff_ns(view, &queue, now_ns))?;
         purge_queue(node, &mut steps, &queue, before_ns).await?;
     }
     for (queue, (before_ns, rows)) in plan_eviction(node).await? {
