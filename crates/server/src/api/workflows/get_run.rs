@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::list_runs;
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses::saturating_i64;
+use crate::api::convert::run_lines;
 use crate::api::convert::validate::{self, CheckResult};
 use crate::api::request::authorization::{INSPECT, WaitingCaller};
 use crate::api::request::backend::Backend;
@@ -95,7 +96,7 @@ pub async fn get(
         completed: saturating_i64(seen.sum.completed),
         canceled: saturating_i64(seen.sum.canceled),
         expired: saturating_i64(seen.sum.expired),
-        lines: seen.lines,
+        lines: run_lines::fit(seen.lines),
         first_time: or_since(seen.sum.first_ns),
         last_time: or_since(seen.sum.last_ns),
         waits_for,
@@ -160,11 +161,17 @@ async fn read_visible_run(
     sees_all: bool,
 ) -> Result<Option<VisibleRun>, Status> {
     let may_see = |queue: &str| sees_all || caller.has_role(INSPECT, RoleScope::Queue(queue));
+    // One read, or a task that ends in between would be counted as both live and ended.
     let look = |view: &dyn View| {
+        let known = runs::get(view, run)?;
         let counts = view.counts().runs().get(run).cloned();
-        Ok((runs::get(view, run)?, counts.unwrap_or_default()))
+        let piece = match sees_all && known.as_ref().is_none_or(|known| known.marks.is_empty()) {
+            true => Vec::new(),
+            false => runs::by_queue(view, run, "", SCAN_BATCH_SIZE)?,
+        };
+        Ok((known, counts.unwrap_or_default(), piece))
     };
-    let (known, counts) = node.read_local(look).map_err(to_status)?;
+    let (known, counts, mut piece) = node.read_local(look).map_err(to_status)?;
     let Some(known) = known else {
         return Ok(None);
     };
@@ -174,18 +181,15 @@ async fn read_visible_run(
     }
     let mut queues: BTreeSet<String> = lines.iter().map(|line| line.queue.clone()).collect();
     let (mut own, mut after) = (durable::Run::default(), String::new());
-    loop {
-        let piece = node.read_local(|view| runs::by_queue(view, run, &after, SCAN_BATCH_SIZE));
-        let piece = piece.map_err(to_status)?;
-        let Some((last, _)) = piece.last() else {
-            break;
-        };
+    while let Some((last, _)) = piece.last() {
         after = last.to_string();
         for (queue, part) in piece.into_iter().filter(|(queue, _)| may_see(queue)) {
             queues.insert(queue.to_string());
             add_queue_totals(&mut own, part);
         }
         tokio::task::yield_now().await;
+        let next = node.read_local(|view| runs::by_queue(view, run, &after, SCAN_BATCH_SIZE));
+        piece = next.map_err(to_status)?;
     }
     // For a run that finished before cluster version 4, only the queue of its last task is known.
     let is_older = after.is_empty() && !sees_all;

@@ -193,6 +193,8 @@ struct RunTally {
     unfinished: u64,
     /// The sum of the visible per-queue records.
     visible: Run,
+    /// Whether some of those were read after `counts`, so that a task may be counted as both live and ended.
+    is_visible_newer: bool,
     has_queue: bool,
     has_uncanceled_queue: bool,
 }
@@ -236,6 +238,7 @@ impl RunTally {
             let last = queues.get(QUEUES_PER_STEP - 1);
             self.last_queue = last.map(|(queue, _)| queue.clone());
             for (queue, part) in queues.iter().filter(|(queue, _)| sees(queue)) {
+                self.is_visible_newer |= !after.is_empty();
                 self.visible.submitted += part.submitted;
                 self.visible.completed += part.completed;
                 self.visible.canceled += part.canceled;
@@ -272,7 +275,10 @@ impl RunTally {
             (_, _, 1..) => "dead",
             _ => "completed",
         };
-        let known = self.live + ended.completed + ended.canceled + ended.expired;
+        // Tasks from before cluster version 4 are missing from `submitted`.
+        let may_overlap = self.is_visible_newer && !self.sees_all;
+        let live = if may_overlap { 0 } else { self.live };
+        let known = live + ended.completed + ended.canceled + ended.expired;
         Ok(Some(RunSummary {
             run: self.name,
             state: state.to_owned(),
@@ -328,4 +334,139 @@ pub async fn read_stuck_reason(
         .node
         .read_local(|view| stuck_reason(view, run, missed, sees));
     why.map_err(to_status)
+}
+
+#[cfg(test)]
+mod tests {
+    use corndogs_engine::testing;
+    use prost::Message;
+
+    use super::*;
+    use crate::now::Now;
+    use crate::store::rows::{ExpiringKey, ExpiringRow, Task};
+    use crate::store::{Change, MemoryStore, ViewMut};
+
+    fn put(store: &mut MemoryStore, key: ExpiringKey<'_>, record: &Run) {
+        let key = key.name();
+        if let Some(row) = store.expiring_row(&key).unwrap() {
+            let (expiry, footprint) = (row.expiry(&key), row.footprint(&key));
+            store.record(Change::Forget { expiry, footprint }).unwrap();
+        }
+        let row = ExpiringRow {
+            request_digest: 0,
+            expires_ns: i64::MAX,
+            value: record.encode_to_vec().into(),
+            payloads: Vec::new(),
+        };
+        store.record(Change::insert_expiring(key, row)).unwrap();
+    }
+
+    fn record(submitted: u64, completed: u64) -> Run {
+        Run {
+            submitted,
+            completed,
+            ..Run::default()
+        }
+    }
+
+    /// The run "wide", with one completed task and one waiting task in each queue.
+    fn wide_run(queues: u64) -> MemoryStore {
+        let mut store = MemoryStore::new();
+        store.begin_entry(Now::from_ns(1));
+        for seq in 0..queues {
+            let queue = format!("q{seq:03}");
+            let mut task = Task {
+                queue: queue.as_str().into(),
+                ..testing::task(seq)
+            };
+            task.extras = task.extras.with(|extras| extras.run = "wide".into());
+            store.record(Change::Submit(task.into())).unwrap();
+            let key = ExpiringKey::RunQueue("wide", &queue);
+            put(&mut store, key, &record(2, 1));
+        }
+        let key = ExpiringKey::Run("wide");
+        put(&mut store, key, &record(2 * queues, queues));
+        store
+    }
+
+    fn start(store: &MemoryStore) -> RunTally {
+        let tally = RunTally::start(store, "wide".to_owned(), false);
+        tally.unwrap().unwrap()
+    }
+
+    /// The submitted and the completed tasks.
+    fn finish(
+        mut tally: RunTally,
+        store: &MemoryStore,
+        sees: &dyn Fn(&str) -> bool,
+    ) -> Option<(i64, i64)> {
+        while !tally.advance(store, sees).unwrap() {}
+        let run = tally.summarize(store, 0, sees).unwrap();
+        run.map(|run| (run.submitted, run.completed))
+    }
+
+    #[test]
+    fn a_tally_in_steps_counts_each_visible_queue_once() {
+        for queues in [10, 20, 100, 250] {
+            let store = wide_run(queues);
+            let count = |sees: &dyn Fn(&str) -> bool| finish(start(&store), &store, sees);
+            let all = saturating_i64(queues);
+            assert_eq!(count(&|_| true), Some((2 * all, all)));
+            let every_tenth = |queue: &str| queue.ends_with('9');
+            assert_eq!(count(&every_tenth), Some((all / 5, all / 10)));
+            assert_eq!(count(&|_| false), None);
+        }
+    }
+
+    #[test]
+    fn a_task_that_completes_between_steps_is_submitted_once() {
+        let mut store = wide_run(50);
+        let mut tally = start(&store);
+        assert!(!tally.advance(&store, &|_| true).unwrap());
+        let key = ExpiringKey::RunQueue("wide", "q049");
+        put(&mut store, key, &record(2, 2));
+        assert_eq!(finish(tally, &store, &|_| true), Some((100, 51)));
+    }
+
+    #[test]
+    fn pages_list_each_matching_run_once_and_the_newest_first() {
+        let mut store = MemoryStore::new();
+        store.begin_entry(Now::from_ns(1));
+        let name = |first_ns: i64| format!("run-{}", first_ns * 7 % 31);
+        for first_ns in 1..=30 {
+            let run = Run {
+                first_ns,
+                is_canceled: first_ns % 3 == 0,
+                ..record(1, 1)
+            };
+            put(&mut store, ExpiringKey::Run(&name(first_ns)), &run);
+        }
+        let request = ListRunsRequest {
+            state: "completed".to_owned(),
+            ..ListRunsRequest::default()
+        };
+        let (caller, given) = (Caller::unrestricted(), TaskFilter::default());
+        let (mut pages, mut before) = (Vec::new(), None);
+        while pages.is_empty() || before.is_some() {
+            let mut search = RunSearch {
+                request: &request,
+                caller: &caller,
+                missed: BTreeMap::new(),
+                cursor: RunCursor::new(before),
+                current: None,
+                page: RunPage {
+                    most: 5,
+                    runs: BTreeMap::new(),
+                },
+            };
+            while search.step(&store).unwrap().is_continue() {}
+            let page = search.page.into_response(&given);
+            let token = page_token::decode("page_token", METHOD, &given, &page.next_page_token);
+            before = token.unwrap().map(|after| (after.before_seq, after.uuid));
+            pages.push(Vec::from_iter(page.runs.into_iter().map(|run| run.run)));
+        }
+        let completed = (1..=30).rev().filter(|first_ns| first_ns % 3 != 0);
+        assert_eq!(pages.concat(), Vec::from_iter(completed.map(name)));
+        assert_eq!(pages.len(), 4);
+    }
 }
