@@ -10,7 +10,7 @@ use crate::world::with_world;
 
 /// The metadata key for a task's group.
 const GROUP: &str = "group";
-/// The empty value means no group.
+/// Tasks with the empty value lack the key. They form one group, which has the same concurrency limit as the others.
 const GROUPS: [&str; 3] = ["", "a", "b"];
 /// Longer than a run, also if a wall clock jumps.
 const DAY_NS: i64 = 86_400_000_000_000;
@@ -240,7 +240,7 @@ fn count_ahead(task: &Task, earlier: &[Task], in_flight: &[Task], group_limit: i
         members.count() as i64
     };
     let ahead_in = |group: &str| {
-        let is_limited = group_limit > 0 && !group.is_empty() && task.metadata[GROUP] != group;
+        let is_limited = group_limit > 0 && task.metadata[GROUP] != group;
         match is_limited {
             true => count(earlier, group).min((group_limit - count(in_flight, group)).max(0)),
             false => count(earlier, group),
