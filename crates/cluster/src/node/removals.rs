@@ -43,15 +43,20 @@ pub async fn check_automatic_join(
 ) -> Result<(), ChangeFailure> {
     let id = joiner.member.id();
     let removal = read(node).await?.get(&id).copied();
-    let is_barred = removal.is_some_and(|is_unlisted| is_unlisted || joiner.cluster_id.is_some());
-    // A removal can fail after it was recorded.
-    if is_barred && node.raft.status().member(id).is_none() {
+    let is_member = node.raft.status().member(id).is_some();
+    if is_barred(removal, joiner.cluster_id.is_some(), is_member) {
         return Err(ChangeFailure::Refused(format!(
             "node {id} was removed from the cluster; to add it again, run `corndogs cluster add-node {id}={address}`, or \
              `corndogs cluster reconcile` with --members that lists it"
         )));
     }
     Ok(())
+}
+
+/// `removal` is `None` if no removal of the node is recorded, and otherwise whether it was part of a scale-down.
+fn is_barred(removal: Option<bool>, has_data: bool, is_member: bool) -> bool {
+    // A removal can fail after it was recorded.
+    !is_member && removal.is_some_and(|is_unlisted| is_unlisted || has_data)
 }
 
 async fn read(node: &Node) -> Result<std::collections::BTreeMap<u64, bool>, ChangeFailure> {
@@ -76,4 +81,31 @@ async fn propose(node: &Node, change: SetRemovals) -> Result<(), ChangeFailure> 
 
 fn unavailable(why: impl ToString) -> ChangeFailure {
     ChangeFailure::Unavailable(why.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_barred;
+
+    const SCALE_DOWN: Option<bool> = Some(true);
+    const REMOVE_NODE: Option<bool> = Some(false);
+
+    /// Whether an empty node is barred, and whether one with data is.
+    fn barred(removal: Option<bool>, is_member: bool) -> [bool; 2] {
+        [false, true].map(|has_data| is_barred(removal, has_data, is_member))
+    }
+
+    #[test]
+    fn scale_down_bars_the_id_and_remove_node_only_its_data() {
+        assert_eq!(barred(SCALE_DOWN, false), [true, true]);
+        assert_eq!(barred(REMOVE_NODE, false), [false, true]);
+        assert_eq!(barred(None, false), [false, false]);
+    }
+
+    #[test]
+    fn member_whose_removal_failed_is_not_barred() {
+        for removal in [SCALE_DOWN, REMOVE_NODE] {
+            assert_eq!(barred(removal, true), [false, false]);
+        }
+    }
 }
