@@ -277,7 +277,7 @@ export class Nodes implements Caller {
       let what = `cannot reach a server at ${at} (start one with \`corndogs run\`)`;
       let hint = "";
       if (isRejection(why.code)) what = `the server at ${at} rejected this client`;
-      else if (why.reason === "disk_full") what = `the server at ${at} is out of disk space`;
+      else if (why.reason === "disk_full") what = `the server at ${at} lacks disk space or memory`;
       else if (retryDelayOf(why)) what = `the gateway at ${at} is throttling requests`;
       else hint = " (if it is running, check the TLS settings)";
       this.#log.warn(`${what}; retrying: ${why.message}${hint}`);

@@ -1,12 +1,13 @@
 """A node rejects new keys before they exceed its memory limit, and an operator can always get out."""
 
 import json
+import subprocess
 import urllib.error
 import urllib.request
 
 import pytest
 from polling import until
-from servers import PATIENCE, metric
+from servers import BINARY, PATIENCE, environment, metric
 
 
 def call(server, method, **fields):
@@ -44,9 +45,9 @@ def fill_with_keys(server):
 
 def test_node_rejects_new_keys_until_the_ordering_is_removed(start):
     server = start("--max-memory", "4MiB")
-    submit(server, "pairs", [number // 2 for number in range(200)])
+    submit(server, "baskets", [number // 8 for number in range(1000)])
     fill_with_keys(server)
-    call(server, "SetQueue", queue="pairs", orderBy=["order"])
+    call(server, "SetQueue", queue="baskets", orderBy=["order"])
     server.process.kill()
     server.process.wait()
     server.start_again()
@@ -56,13 +57,17 @@ def test_node_rejects_new_keys_until_the_ordering_is_removed(start):
     assert (error["code"], error["reason"]) == ("unavailable", "disk_full")
     for part in ("memory is almost full: keys (", "limit of 4.0 MiB (--max-memory)", "finish or purge tasks", "nothing was done"):
         assert part in error["message"]
+    status = subprocess.check_output([BINARY, "cluster", "status", "-a", f"127.0.0.1:{server.port}"], text=True, env=environment())
+    assert "memory is almost full" in status
     submit(server, "mail", ["new"])
+    call(server, "SetQueue", queue="mail", orderBy=["order"])
+    until(lambda: "task" in call(server, "GetNextTask", queue="mail"), "the regrouping of a queue with few keys")
     task = call(server, "GetNextTask", queue="orders")["task"]
     assert call(server, "CompleteTask", uuid=task["uuid"], attempt=1)["task"]["currentState"] == "completed"
-    assert "task" not in call(server, "GetNextTask", queue="pairs"), "its regrouping is paused"
+    assert "task" not in call(server, "GetNextTask", queue="baskets"), "its regrouping is paused"
 
-    call(server, "SetQueue", queue="pairs", orderBy=[""])
-    assert "task" in call(server, "GetNextTask", queue="pairs")
+    call(server, "SetQueue", queue="baskets", orderBy=[""])
+    assert "task" in call(server, "GetNextTask", queue="baskets")
     call(server, "SetQueue", queue="orders", orderBy=[""])
     until(lambda: not rejects_submits(server), "the recovery")
     submit(server, "orders", ["new"])

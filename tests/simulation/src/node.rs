@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corndogs_cluster::node::health::HealthState;
+use corndogs_cluster::node::history::SizeLimit;
 use corndogs_net::net::TcpListener;
 use corndogs_protocol::version;
 use corndogs_server::config::{ClusterConfig, Config};
@@ -44,6 +45,8 @@ pub fn base_config(id: u64, listed: u64) -> Config {
             peer_listen: at(PEER_PORT),
             members: members.collect::<BTreeMap<_, _>>(),
         }),
+        // The default reads the machine's memory, on which no run may depend.
+        max_memory: SizeLimit::Off,
         ..Config::default()
     }
 }

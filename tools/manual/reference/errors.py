@@ -49,7 +49,7 @@ _CODES = {
     "UNIMPLEMENTED": ("The server does not support the call, its HTTP method or its compression.", "No."),
     "INTERNAL": ("The server cannot read or encode data, or has a bug.", "Only with the same idempotency key."),
     "UNAVAILABLE": (
-        "The cluster has no quorum, the disk is full, the node is shutting down or overloaded, or the connection was lost.",
+        "The cluster has no quorum, the disk or memory is full, the node is shutting down or overloaded, or the connection was lost.",
         'Yes if the message contains "nothing was done"; otherwise only with the same idempotency key.',
     ),
     "UNAUTHENTICATED": ("The caller's credentials are missing or invalid.", "No: use valid credentials."),

@@ -58,7 +58,7 @@ func (o *outage) recordFailure(why error) {
 	if delay := wire.RetryAfter(why); isDue && delay > 0 {
 		o.log().Warn("a gateway is throttling this client; retrying", "addresses", o.addresses, "delay", delay, "error", why)
 	} else if isDue && wire.ReasonOf(why) == wire.DiskFull {
-		o.log().Warn("the server's disk is full; retrying", "addresses", o.addresses, "error", why)
+		o.log().Warn("the server lacks disk space or memory; retrying", "addresses", o.addresses, "error", why)
 	} else if isDue {
 		o.log().Warn("cannot reach a server (start one with `corndogs run`); retrying", "addresses", o.addresses, "error", why,
 			"hint", "if it is running, check the TLS settings")

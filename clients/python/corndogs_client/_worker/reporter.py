@@ -69,7 +69,7 @@ class Reporter:
                 raise errors.LeaseLost(f"lease lost while waiting for capacity: {error}", error._code)
             if self.full_notice.is_due():
                 is_disk = error.reason == "disk_full"
-                what = "the server has disk space" if is_disk else "the queue has capacity for its next task"
+                what = "the server has space" if is_disk else "the queue has capacity for its next task"
                 log.warning("task %s: finished, but held until %s: %s", held.task.uuid, what, error)
             if held.state is State.REPORTING:
                 held.state = State.DEFERRED

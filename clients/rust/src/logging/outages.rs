@@ -44,7 +44,9 @@ impl OutageLog {
                 tracing::warn!("the gateway at {addresses} is throttling this client; retrying");
             }
             _ if reason_header(why) == Some("disk_full") => {
-                tracing::warn!("the server at {addresses} lacks disk space; retrying: {said}");
+                tracing::warn!(
+                    "the server at {addresses} lacks disk space or memory; retrying: {said}"
+                );
             }
             Code::Unauthenticated | Code::PermissionDenied | Code::InvalidArgument => {
                 tracing::warn!("the server at {addresses} rejected this client; retrying: {said}");

@@ -66,7 +66,7 @@ impl MemoryGuard {
         let (live, queues) = (names.live, names.queues);
         Some(format!(
             "memory is almost full: keys ({}), states ({}), queues ({queues}) and runs ({}) need about {}, and {}; \
-             {rejected}, and regrouping is paused; finish or purge tasks, remove the setting that groups or orders \
+             {rejected}, and regrouping that adds keys is paused; finish or purge tasks, remove the setting that groups or orders \
              them by a key, or give the nodes more memory",
             live.keys,
             live.states,
@@ -116,6 +116,8 @@ impl MemoryGuard {
             // A batch can bring many names to a queue that had few.
             Kind::Submit(_) | Kind::SubmitTasks(_) | Kind::RunSchedule(_) if is_full => true,
             Kind::Tick(tick) => is_full && !tick.is_skipped,
+            // In the reserve, accepted tasks advance without waiting for the state's lock.
+            Kind::Update(_) | Kind::Complete(_) | Kind::CompleteTasks(_) if !is_full => false,
             _ => {
                 let state = store.lock();
                 work_adds_names(&*state, kind)
@@ -131,7 +133,7 @@ impl MemoryGuard {
         let used = state.ledger().name_memory().bytes;
         let needed = oversized_setting(&*state, kind, budget.saturating_sub(used))?;
         Some(NodeError::ExceedsMemory(format!(
-            "the setting needs about {} of memory for the keys of the live tasks, but {}, of which {} are in use; \
+            "the setting may need about {} of memory for the keys of the live tasks, but {}, of which {} are in use; \
              finish or purge tasks first, choose a key with fewer values, or give the nodes more memory",
             mebibytes(needed),
             self.describe_budget()?,
@@ -177,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_million_ordering_keys_fit_the_charts_limit() {
-        let bytes = 1_000_000 * (cost::KEY + cost::KEY_USAGE + 36);
+        let bytes = 1_000_000 * (cost::KEY + cost::KEY_USAGE + 36 * cost::TEXT_BYTE);
         assert_eq!(level_of(bytes, 2048 * MIB, Level::Full), Level::Enough);
     }
 

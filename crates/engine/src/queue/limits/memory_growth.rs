@@ -10,11 +10,11 @@ use uuid::Uuid;
 
 use super::{grouping, regroup};
 use crate::proto::durable::{
-    Complete, Effects, Regroup, SetQueue, Submit, Target, Update, bulk, command::Kind,
+    Complete, Effects, Regroup, SetLimit, Submit, Target, Update, bulk, command::Kind,
 };
 use crate::store::cow_map::CowMap;
 use crate::store::name_memory::cost;
-use crate::store::rows::{Direction, Extras, Task, TaskList, group_key};
+use crate::store::rows::{Direction, Extras, Name, Task, TaskList, group_key};
 use crate::store::{Change, View};
 
 /// More states or keys than this in one queue are many.
@@ -57,37 +57,38 @@ pub fn task_adds_names(view: &impl View, kind: &Kind, effects: Option<&Effects>)
 pub fn oversized_setting(view: &impl View, kind: &Kind, free_bytes: u64) -> Option<u64> {
     let too_much = |bytes: u64| (bytes > free_bytes).then_some(bytes);
     match kind {
+        // Claims wait for the regrouping of an ordered queue, so it should not have to pause.
         Kind::SetQueue(set) => {
-            let keys = new_grouping(view, set)?;
+            let keys = &set.order_by.as_ref()?.keys;
             let tasks = view.counts().queue(&set.queue)?.total;
             let bytes = too_much(tasks * (cost::KEY + cost::KEY_USAGE))?;
-            has_key_per_task(view, &set.queue, keys).then_some(bytes)
+            let is_new = !view.controls().group_keys(&set.queue).starts_with(keys);
+            (is_new && has_key_per_task(view, &set.queue, keys)).then_some(bytes)
         }
-        // It counts the existing keys immediately. Its regrouping can pause, because claims don't wait for it.
-        Kind::SetLimit(set) if !set.remove && !set.by.is_empty() => {
-            let controls = view.controls();
-            let is_counted = |queue: &str| {
-                (set.queues.is_empty() || set.queues.iter().any(|name| name == queue))
-                    && controls.group_keys(queue).len() == set.by.len()
-                    && has_many_keys(view, queue)
-            };
-            let mut queues = view.counts().groups().queues();
-            let bytes = too_much(view.ledger().name_memory().live.keys * cost::KEY_USAGE)?;
-            let is_new = controls.limits().get(&set.name).is_none();
-            (is_new && queues.any(|(queue, _)| is_counted(queue))).then_some(bytes)
+        Kind::SetLimit(set) if !set.remove => {
+            let keys = newly_limited_keys(view, set);
+            too_much(keys as u64 * cost::KEY_USAGE).filter(|_| keys > FEW_PER_QUEUE)
         }
         _ => None,
     }
 }
 
-/// The keys by which a command groups a queue more finely than before, or differently.
-fn new_grouping<'a>(view: &impl View, set: &'a SetQueue) -> Option<&'a [String]> {
-    let keys = match (&set.order_by, &set.group_by) {
-        (Some(order), _) if !order.keys.is_empty() => order.keys.as_slice(),
-        (_, Some(key)) if !key.is_empty() => std::slice::from_ref(key),
-        _ => return None,
+/// The existing keys that a limit would start to count. It does so immediately, without a regrouping that could pause.
+fn newly_limited_keys(view: &impl View, set: &SetLimit) -> usize {
+    let known = view.controls().limits().get(&set.name);
+    let by = known.map_or(&set.by, |limit| &limit.kept.by);
+    let is_added = |queue: &str| {
+        let is_named = set.queues.iter().any(|name| name == queue);
+        match known {
+            Some(limit) => is_named && !limit.covers(queue),
+            None => is_named || set.queues.is_empty(),
+        }
     };
-    (!view.controls().group_keys(&set.queue).starts_with(keys)).then_some(keys)
+    let queues = view.counts().groups().queues();
+    queues
+        .filter(|(queue, _)| is_added(queue) && view.controls().group_keys(queue) == by.as_slice())
+        .map(|(_, groups)| groups.lanes().count())
+        .sum()
 }
 
 /// Whether no two tasks of a sample share their values for these keys. Counting all values would take too long.
@@ -102,19 +103,29 @@ fn has_key_per_task(view: &impl View, queue: &str, keys: &[String]) -> bool {
         && seen.len() > FEW_PER_QUEUE
 }
 
-/// A step that only shortens keys, as after the removal of a setting, adds none.
+/// Whether a step adds more keys than it frees. One that only shortens keys, as after the removal of a setting, doesn't.
 fn regroup_adds_keys(view: &impl View, step: &Regroup) -> bool {
     let Ok((_, changes)) = regroup::step(view, step.clone()) else {
         return false;
     };
-    changes.iter().any(|change| {
+    let (mut added, mut freed) = (HashSet::new(), 0.0);
+    for change in &changes {
         let Change::Replace { before, after } = change else {
-            return false;
+            continue;
         };
+        let (queue, state) = (&*after.queue, &*after.current_state);
         let (earlier, key) = (&*before.extras.group, &*after.extras.group);
-        !earlier.starts_with(group_key::without_side_lane(key))
-            && tasks_with_key(view, &after.queue, &after.current_state, key) == 0
-    })
+        // The other tasks of the earlier key may come in later steps, so each one frees its share.
+        if let tasks @ 1.. = tasks_with_key(view, queue, state, earlier) {
+            freed += 1.0 / tasks as f64;
+        }
+        if !earlier.starts_with(group_key::without_side_lane(key))
+            && is_new_key(view, queue, state, key)
+        {
+            added.insert((queue, state, key));
+        }
+    }
+    added.len() as f64 > freed
 }
 
 fn move_adds_names(view: &impl View, update: &Update) -> bool {
@@ -150,30 +161,38 @@ fn new_names(view: &impl View, submit: &Submit) -> usize {
     let is_new_run = !submit.run.is_empty()
         && counts.runs().get(&submit.run).is_none()
         && counts.runs().iter().nth(FEW).is_some();
+    let key = key_of(view, submit);
+    let lanes = new_lanes(view, queue, &submit.current_state, &key);
+    usize::from(is_new_queue) + usize::from(is_new_run) + lanes
+}
+
+/// The key of a submit's task; empty in a queue with few keys, where it doesn't matter.
+fn key_of(view: &impl View, submit: &Submit) -> Name {
+    let queue = submit.queue.as_str();
+    if !has_many_keys(view, queue) {
+        return Name::default();
+    }
     // A limit by `run` gives a task without a run its own.
-    let has_own_run = submit.run.is_empty() && grouping::needs_run(view, queue, &submit.metadata);
-    let run = if has_own_run {
-        OWN_RUN
-    } else {
-        submit.run.as_str()
+    let run = match submit.run.is_empty() && grouping::needs_run(view, queue, &submit.metadata) {
+        true => OWN_RUN,
+        false => submit.run.as_str(),
     };
     let extras = Extras {
         metadata: submit.metadata.clone(),
         run: run.into(),
         ..Extras::default()
     };
-    let (key, _) = grouping::compute_group(view, queue, &extras);
-    let lanes = new_lanes(view, queue, &submit.current_state, &key);
-    usize::from(is_new_queue) + usize::from(is_new_run) + lanes
+    grouping::compute_group(view, queue, &extras).0
 }
 
 /// How many of a state and a key in that state are new.
 fn new_lanes(view: &impl View, queue: &str, state: &str, key: &str) -> usize {
     let is_new_state = view.counts().live(queue, state) == 0 && has_many_states(view, queue);
-    let is_new_key = !key.is_empty()
-        && tasks_with_key(view, queue, state, key) == 0
-        && has_many_keys(view, queue);
-    usize::from(is_new_state) + usize::from(is_new_key)
+    usize::from(is_new_state) + usize::from(is_new_key(view, queue, state, key))
+}
+
+fn is_new_key(view: &impl View, queue: &str, state: &str, key: &str) -> bool {
+    !key.is_empty() && tasks_with_key(view, queue, state, key) == 0 && has_many_keys(view, queue)
 }
 
 /// How many of its state and key a task frees. Its claim has added them unless it emptied the state that it came from.

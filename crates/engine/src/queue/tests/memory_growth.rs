@@ -63,14 +63,15 @@ fn estimate_follows_the_names_and_is_the_same_after_a_restart() {
 
     both.apply(order_by("q", &["order"]));
     both.prepare();
-    both.submit_all([Submit {
+    both.submit_all((0..3).map(|number| Submit {
         run: "import".into(),
-        ..order("other", 0)
-    }]);
+        ..order("other", number)
+    }));
     both.claim("q").unwrap();
+    both.claim("other").unwrap();
     let keyed = names(&both);
     let live = keyed.live;
-    assert_eq!((keyed.queues, live.states), (2, 3));
+    assert_eq!((keyed.queues, live.states), (2, 4));
     assert_eq!((live.keys, live.runs), (200, 1));
     both.restart();
     assert_eq!(names(&both), keyed);
@@ -174,30 +175,37 @@ fn only_a_setting_with_a_key_for_each_task_is_oversized() {
     both.apply(by_order.clone());
     both.prepare();
     assert!(!is_oversized(&both, &by_order, 0));
-    let limit = |remove| {
+    let limit = |remove, queues: &[&str]| {
         Kind::SetLimit(SetLimit {
             name: "orders".into(),
             by: vec!["order".into()],
+            queues: queues.iter().map(ToString::to_string).collect(),
             remove,
             ..SetLimit::default()
         })
     };
-    assert!(is_oversized(&both, &limit(false), 1000));
-    assert!(!is_oversized(&both, &limit(true), 0));
+    assert!(is_oversized(&both, &limit(false, &[]), 1000));
+    assert!(is_oversized(&both, &limit(false, &["q"]), 1000));
+    assert!(!is_oversized(&both, &limit(false, &["other"]), 0));
+    assert!(!is_oversized(&both, &limit(true, &[]), 0));
 }
 
 #[test]
-fn regrouping_adds_keys_unless_it_follows_a_removal() {
+fn regrouping_counts_as_growth_only_if_it_adds_to_many_keys() {
     let mut both = backlog(&[]);
-    let steps: [(&[&str], bool); 3] = [
-        (&["tenant", "order"], true),
-        (&["tenant"], false),
-        (&[], false),
-    ];
-    for (keys, adds) in steps {
+    let adds = |both: &TwoStores| {
+        work_adds_names(&both.memory, &Kind::Regroup(both.next_regroup(10).unwrap()))
+    };
+    both.apply(order_by("q", &["order"]));
+    assert!(!adds(&both), "the queue has few keys");
+    let step = both.next_regroup(70).unwrap();
+    both.apply(Kind::Regroup(step));
+    assert!(adds(&both));
+    both.prepare();
+
+    for keys in [&["tenant", "order"][..], &["order"], &["tenant"], &[]] {
         both.apply(order_by("q", keys));
-        let step = Kind::Regroup(both.next_regroup(10).unwrap());
-        assert_eq!(work_adds_names(&both.memory, &step), adds, "{keys:?}");
+        assert!(!adds(&both), "{keys:?}");
         both.prepare();
     }
 }

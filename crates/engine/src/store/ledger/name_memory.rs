@@ -6,14 +6,15 @@
 use super::counts::Counts;
 use super::history_size::HistorySize;
 use super::usage::Usage;
-use crate::store::rows::Task;
+use crate::store::rows::{Task, lane_name};
 
-/// The bytes of memory for each item, in all of a node's structures, without the text of its name.
+/// The bytes of memory for each item, in all of a node's structures. The text of states, keys and runs is counted
+/// separately.
 pub mod cost {
     /// A queue with live tasks.
     pub const QUEUE: u64 = 600;
-    /// A queue with archived tasks.
-    pub const ARCHIVED_QUEUE: u64 = 400;
+    /// A queue with archived tasks, with a name of the maximum length.
+    pub const ARCHIVED_QUEUE: u64 = 700;
     /// A state of a queue with live tasks.
     pub const STATE: u64 = 600;
     /// A key in one state of a queue.
@@ -22,6 +23,10 @@ pub mod cost {
     pub const KEY_USAGE: u64 = 200;
     /// A run with live tasks.
     pub const RUN: u64 = 300;
+    /// A run in one state of a queue.
+    pub const RUN_LANE: u64 = 150;
+    /// A byte of a name. After a restart, the counts, the lanes and the usage may each have their own copy.
+    pub const TEXT_BYTE: u64 = 3;
 }
 
 /// The names that live tasks use.
@@ -33,7 +38,7 @@ pub struct LiveNames {
     pub keys: u64,
     /// Runs.
     pub runs: u64,
-    text_bytes: u64,
+    bytes: u64,
 }
 
 impl LiveNames {
@@ -49,8 +54,11 @@ impl LiveNames {
                 names.add_key(key);
             }
         }
-        for (run, _) in counts.runs().iter() {
+        for (run, of_run) in counts.runs().iter() {
             names.add_run(run);
+            for (queue, state, _) in of_run.lanes() {
+                names.add_run_lane(queue, state);
+            }
         }
         names
     }
@@ -67,8 +75,13 @@ impl LiveNames {
         {
             names.add_key(key);
         }
-        if !run.is_empty() && counts.runs().get(run).is_some_and(|run| run.live == 1) {
-            names.add_run(run);
+        if let Some(of_run) = counts.runs().get(run) {
+            if of_run.live == 1 {
+                names.add_run(run);
+            }
+            if of_run.live == 1 || counts.runs().lane(run, &lane_name(queue, state)).live == 1 {
+                names.add_run_lane(queue, state);
+            }
         }
         names
     }
@@ -77,29 +90,33 @@ impl LiveNames {
         self.states += more.states;
         self.keys += more.keys;
         self.runs += more.runs;
-        self.text_bytes += more.text_bytes;
+        self.bytes += more.bytes;
     }
 
     pub(super) fn decrease(&mut self, less: Self) {
         self.states = self.states.saturating_sub(less.states);
         self.keys = self.keys.saturating_sub(less.keys);
         self.runs = self.runs.saturating_sub(less.runs);
-        self.text_bytes = self.text_bytes.saturating_sub(less.text_bytes);
+        self.bytes = self.bytes.saturating_sub(less.bytes);
     }
 
     fn add_state(&mut self, queue: &str, state: &str) {
         self.states += 1;
-        self.text_bytes += (queue.len() + state.len()) as u64;
+        self.bytes += cost::STATE + (queue.len() + state.len()) as u64 * cost::TEXT_BYTE;
     }
 
     fn add_key(&mut self, key: &str) {
         self.keys += 1;
-        self.text_bytes += key.len() as u64;
+        self.bytes += cost::KEY + key.len() as u64 * cost::TEXT_BYTE;
     }
 
     fn add_run(&mut self, run: &str) {
         self.runs += 1;
-        self.text_bytes += run.len() as u64;
+        self.bytes += cost::RUN + run.len() as u64 * cost::TEXT_BYTE;
+    }
+
+    fn add_run_lane(&mut self, queue: &str, state: &str) {
+        self.bytes += cost::RUN_LANE + (queue.len() + state.len()) as u64;
     }
 }
 
@@ -124,11 +141,8 @@ impl NameMemory {
         let (queues, archived) = (counts.queues().len() as u64, history.archive().len() as u64);
         let bytes = queues * cost::QUEUE
             + archived * cost::ARCHIVED_QUEUE
-            + live.states * cost::STATE
-            + live.keys * cost::KEY
             + usage.key_count() as u64 * cost::KEY_USAGE
-            + live.runs * cost::RUN
-            + live.text_bytes;
+            + live.bytes;
         Self {
             live,
             queues: queues.max(archived),

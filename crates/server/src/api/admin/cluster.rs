@@ -69,6 +69,9 @@ pub async fn get_status(
         true => status_messages::describe_former_member(group.id.id()),
         false => status_messages::describe_availability(&status),
     };
+    if let Some(problem) = node.memory().problem() {
+        status.outlook += &format!(" Node {} reports: {problem}.", group.id.id());
+    }
     status.is_restart_safe = status_messages::is_restart_safe(&status);
     // A leader that only the other nodes know belongs to a later term.
     status.leader = known_leader.unwrap_or(0);
