@@ -91,6 +91,7 @@ const HIDDEN_FIELDS: &[&str] = &[
     "PutScheduleRequest.declared_by",
     "Schedule.is_paused_by_file",
     "Schedule.is_taken_from_file",
+    "ExtendTaskRequest.omit_payload",
     "ExtendTaskResponse.exceeded_time_limit",
     "FailTaskRequest.payload",
     "GetQueueResponse.max_payload",

@@ -114,7 +114,11 @@ impl Input {
     fn require_at_most(&mut self, limit: u64) -> Result<(), CommandError> {
         match self.read_up_to(limit)? {
             true => Ok(()),
-            false => Err(self.error(format!("the payload must have at most {limit} bytes"))),
+            // The exit code is the same as if the server had rejected the payload.
+            false => Err(CommandError::Failed(format!(
+                "--payload-file: {}: the payload must have at most {limit} bytes",
+                self.path.display()
+            ))),
         }
     }
 
@@ -158,6 +162,7 @@ mod tests {
         assert_eq!(load(file.path(), Some(2 << 20)).await, Ok(2 << 20));
         assert_eq!(load(file.path(), None).await, Ok(2 << 20));
         let why = load(file.path(), Some((2 << 20) - 1)).await.unwrap_err();
+        assert!(why.starts_with("Failed("), "{why}");
         assert!(why.contains("at most 2097151 bytes"), "{why}");
     }
 

@@ -13,6 +13,7 @@ from servers import PATIENCE, ROOT
 sys.path.append(str(ROOT / "clients" / "python"))
 
 from corndogs_client._proto import corndogs_pb2 as pb
+from corndogs_client._proto import queues_pb2
 
 SERVICE = "/corndogs.v1alpha1.CorndogsService"
 MIB = 1 << 20
@@ -59,6 +60,34 @@ def test_a_heartbeat_omits_the_payload_only_on_request(server):
     for fields in ({}, {"onlyProgress": True, "progress": {"done": 1}}):
         task = post(server, "ExtendTask", **lease, **fields, omitPayload=True)["task"]
         assert ("payload" in task, task["payloadOmitted"]) == (False, True)
+
+
+def test_pages_of_large_queue_settings_are_small_and_complete(server):
+    queues = [f"q{number:02}" for number in range(20)]
+    weights = {f"{number:0250}": 2 for number in range(1000)}
+    for queue in queues:
+        post(server, "SetQueue", queue=queue, groupBy="tenant", weights=weights)
+
+    # A generated client rejects a response above 4 MiB.
+    with grpc.insecure_channel(f"127.0.0.1:{server.port}") as channel:
+        call = channel.unary_unary(f"{SERVICE}/ListQueueSettings", None, queues_pb2.ListQueueSettingsResponse.FromString)
+        first = call(b"", timeout=PATIENCE)
+        request = queues_pb2.ListQueueSettingsRequest(after_queue=first.queues[-1].queue)
+        second = call(request.SerializeToString(), timeout=PATIENCE)
+    assert (first.more, second.more) == (True, False)
+    assert [(one.queue, len(one.weights)) for one in (*first.queues, *second.queues)] == [(queue, 1000) for queue in queues]
+
+
+def test_a_batch_completes_all_tasks_and_returns_only_its_first_warnings(server):
+    # No limit counts these units, so each one causes a warning.
+    costs = {f"u{number:0249}": 1 for number in range(8)}
+    post(server, "SubmitTasks", tasks=300 * [{"queue": "q", "costs": costs}])
+    claimed = post(server, "GetNextTasks", next={"queue": "q"}, maxTasks=300)["tasks"]
+
+    results = post(server, "CompleteTasks", tasks=[{"uuid": task["uuid"], "attempt": 1} for task in claimed])["results"]
+    assert [result["task"]["currentState"] for result in results] == 300 * ["completed"]
+    assert len(results[0]["warnings"]) == 8
+    assert sum(len(text) for result in results for text in result.get("warnings", ())) < 300_000
 
 
 @pytest.mark.parametrize("fields", [{"x" * MIB: 1}, {"uniqueMode": "x" * MIB}, {"keepResult": "x" * MIB}])

@@ -1,7 +1,6 @@
 """Claims and changes tasks with unary calls, for connections that don't support streams."""
 
 import asyncio
-import copy
 import random
 from contextlib import suppress
 from typing import Any
@@ -104,8 +103,6 @@ class Poller:
         method, kind = _CALLS[what]
         request = getattr(act, what)
         if what == "extend":
-            # A copy, because the operation may be repeated on a stream, with the same key.
-            request = copy.copy(request)
             request.omit_payload = True
         # A worker whose slots are all occupied sends no claims.
         headers = self._headers + abandoned_header(self._holder)

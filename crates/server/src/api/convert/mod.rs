@@ -13,6 +13,7 @@ pub(super) mod response_budget;
 pub(super) mod responses;
 pub mod results;
 pub(super) mod retry_summary;
+pub(super) mod run_lines;
 pub(super) mod statuses;
 pub(super) mod steps;
 pub(super) mod stored_bytes;

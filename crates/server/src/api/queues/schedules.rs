@@ -420,9 +420,10 @@ pub async fn run(
         run_ns,
         run_time: rfc3339(run_ns),
     };
-    let task = backend
-        .execute_for_task(Kind::RunSchedule(run), terms)
-        .await?;
+    let budget = terms.budget;
+    let outcome = backend.execute(Kind::RunSchedule(run), terms).await?;
+    let detail = budget.detail(std::slice::from_ref(&outcome));
+    let task = backend.load_task(outcome, detail).await?;
     let submitted = i64::from(task.is_some());
     Ok((RunScheduleResponse { task }, submitted))
 }

@@ -12,9 +12,9 @@ use crate::access::Caller;
 use crate::api::convert::validate::{CheckResult, invalid};
 use crate::proto::durable::RequestKey;
 use crate::proto::v1alpha1::{
-    CompleteTaskRequest, CompleteTasksRequest, FailTaskRequest, FinishAttemptRequest,
-    GetNextTaskRequest, PutScheduleRequest, SendMessageRequest, SubmitTaskRequest,
-    SubmitTasksRequest, SuspendTaskRequest, UpdateTaskRequest,
+    CompleteTaskRequest, CompleteTasksRequest, ExtendTaskRequest, FailTaskRequest,
+    FinishAttemptRequest, GetNextTaskRequest, PutScheduleRequest, SendMessageRequest,
+    SubmitTaskRequest, SubmitTasksRequest, SuspendTaskRequest, UpdateTaskRequest,
 };
 use corndogs_engine::traces::context;
 
@@ -117,6 +117,8 @@ fn normalize<R: IdempotentRequest>(request: &R) -> R {
         clear_volatile_fields(&mut batch.tasks);
     } else if let Some(fail) = any.downcast_mut::<FailTaskRequest>() {
         fail.error_details = None;
+    } else if let Some(extend) = any.downcast_mut::<ExtendTaskRequest>() {
+        extend.omit_payload = false;
     } else if let Some(update) = any.downcast_mut::<UpdateTaskRequest>() {
         // Stored digests of format 10 don't distinguish 0 from an omitted priority.
         update.priority.take_if(|priority| *priority == 0);
@@ -234,6 +236,15 @@ mod tests {
             digest("PutSchedule", &sent),
             digest("PutSchedule", &decoded)
         );
+    }
+
+    #[test]
+    fn a_heartbeat_is_the_same_request_for_a_node_without_omit_payload() {
+        let [sent, decoded] = [true, false].map(|omit_payload| ExtendTaskRequest {
+            omit_payload,
+            ..Default::default()
+        });
+        assert_eq!(digest("ExtendTask", &sent), digest("ExtendTask", &decoded));
     }
 
     #[test]

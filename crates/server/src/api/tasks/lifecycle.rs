@@ -177,20 +177,15 @@ pub async fn update(
 
 pub async fn extend(
     backend: &Backend,
-    mut request: Request<ExtendTaskRequest>,
+    request: Request<ExtendTaskRequest>,
     call: &CallRunner,
 ) -> Result<Response<ExtendTaskResponse>, Status> {
-    // The key's digest doesn't cover this field, because nodes of earlier versions don't know it.
-    let detail = match std::mem::take(&mut request.get_mut().omit_payload) {
-        true => Detail::NO_PAYLOADS,
-        false => Detail::COMPLETE,
-    };
     let abandoned = worker_identity::origin_with_abandoned(&request);
     let work = |request, context| {
         if let Some(origin) = &abandoned {
             worker_identity::record_abandoned(&backend.node, origin);
         }
-        extend_lease(backend, request, context, detail)
+        extend_lease(backend, request, context)
     };
     call.run_write(request, work).await
 }
@@ -199,8 +194,11 @@ async fn extend_lease(
     backend: &Backend,
     request: ExtendTaskRequest,
     terms: CommandContext,
-    detail: Detail,
 ) -> Result<ExtendTaskResponse, Status> {
+    let detail = match request.omit_payload {
+        true => Detail::NO_PAYLOADS,
+        false => Detail::COMPLETE,
+    };
     let (only_progress, attempt) = (request.only_progress, request.attempt);
     let (uuid, caller) = (validate::uuid("uuid", &request.uuid), terms.caller.clone());
     let mut extend = translator::translate_extend(request)?;
