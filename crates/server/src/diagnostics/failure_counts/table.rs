@@ -1,6 +1,6 @@
 //! The failure table: counts by cause and queue, and counts of requeued tasks by time and operator.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
@@ -44,7 +44,8 @@ pub struct FailureTable {
     pub percent: u64,
     /// When counting began. Of earlier failures, only the last one of each live task is known.
     pub since_ns: Option<i64>,
-    causes: HashMap<Name, BTreeMap<Name, CauseGroup>>,
+    /// Ordered, because a hash map's order would depend on the thread that creates it, even in a simulation.
+    causes: BTreeMap<Name, BTreeMap<Name, CauseGroup>>,
     groups: usize,
     is_full: bool,
     requeued: BTreeMap<(i64, Name), RequeuedCounts>,
