@@ -12,8 +12,10 @@ use crate::store::rows::Task;
 
 /// The minimum interval between lookups. A worker is never considered missing within seconds, so this is sufficient.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
-/// The interval is also at least this many times the duration of a lookup.
+/// After a slow lookup, the interval is this many times its duration.
 const IDLE_FACTOR: u32 = 10;
+/// The duration includes any suspension of the process, which must not postpone the next lookup for long.
+const MAX_INTERVAL: Duration = Duration::from_secs(60);
 /// A lookup ends once it has found this many tasks.
 const MAX_TASKS: usize = 20_000;
 
@@ -39,7 +41,7 @@ impl FailureCounter {
         if began >= missed.next_at {
             missed.tasks = look_up(node).await?;
             let took = clock::monotonic().saturating_sub(began);
-            missed.next_at = began + REFRESH_INTERVAL.max(took * IDLE_FACTOR);
+            missed.next_at = began + (took * IDLE_FACTOR).clamp(REFRESH_INTERVAL, MAX_INTERVAL);
         }
         if missed.tasks.is_empty() {
             return Ok(Vec::new());
