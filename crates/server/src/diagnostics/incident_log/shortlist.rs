@@ -28,23 +28,25 @@ pub fn candidates<T, K: Ord>(
         .collect()
 }
 
-/// Applies [`candidates`] to each kind. Ongoing and serious incidents come first, and then the largest.
+/// Applies [`candidates`] to each kind. It prefers ongoing and serious incidents, and then the largest.
 pub fn observations(observed: Vec<Entry>, stored: &[Entry]) -> Vec<Entry> {
     let open = stored.iter().filter(|one| one.is_open());
     let open: BTreeSet<&str> = open.map(|one| &*one.state.key).collect();
-    let is_stored = |one: &Entry| !one.id.is_empty() || open.contains(&*one.state.key);
-    let weight = |one: &Entry| {
+    let is_stored =
+        |(_, one): &(usize, Entry)| !one.id.is_empty() || open.contains(&*one.state.key);
+    let weight = |(_, one): &(usize, Entry)| {
         let is_serious = one.notify_after.is_some();
         (one.is_open(), one.until, is_serious, one.tasks)
     };
-    let mut kinds: BTreeMap<String, Vec<Entry>> = BTreeMap::new();
-    for one in observed {
-        kinds.entry(one.kind.clone()).or_default().push(one);
+    let mut kinds: BTreeMap<String, Vec<(usize, Entry)>> = BTreeMap::new();
+    for (at, one) in observed.into_iter().enumerate() {
+        kinds.entry(one.kind.clone()).or_default().push((at, one));
     }
     let kinds = kinds.into_values();
-    kinds
-        .flat_map(|all| candidates(all, is_stored, weight))
-        .collect()
+    let kept = kinds.flat_map(|all| candidates(all, is_stored, weight));
+    // The order of the detectors decides between equally large incidents in a notification.
+    let kept: BTreeMap<usize, Entry> = kept.collect();
+    kept.into_values().collect()
 }
 
 #[cfg(test)]
@@ -64,7 +66,7 @@ mod tests {
     #[test]
     fn flood_displaces_neither_stored_incidents_nor_other_kinds() {
         let flood = (1..=3000).map(|tasks| entry("hung", tasks));
-        let observed = flood.chain([entry("late", 0)]).collect();
+        let observed = flood.chain([entry("dead", 0)]).collect();
         let kept = observations(observed, &[entry("hung", 1)]);
         let kept: Vec<i64> = kept.iter().map(|one| one.tasks).collect();
         let expected: Vec<i64> = [1].into_iter().chain(2001..=3000).chain([0]).collect();
