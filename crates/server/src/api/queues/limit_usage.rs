@@ -1,7 +1,7 @@
 //! Limit usage: the keys with the highest usage, and the limits that block a task.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ const MAX_KEYS_TOTAL: usize = 10_000;
 const FEW_KEYS: usize = 1000;
 /// The number of keys in each step of a scan.
 const KEYS_PER_STEP: usize = 50;
-/// The maximum number of steps in a scan of stored keys. After that, the most heavily used of the scanned keys are returned.
+/// The maximum number of steps in a scan of keys. After that, the most heavily used of the scanned keys are returned.
 const MAX_STEPS: usize = 20_000;
 
 /// Describes limits, including the keys with the highest usage.
@@ -208,12 +208,43 @@ impl KeySelector<'_> {
 /// Whether a key is the exact match, whether it is paused, its share of its amount, its waiting tasks and its units.
 type Rank = Reverse<(bool, bool, u64, u64, u64)>;
 
-/// The best of the keys seen so far: an exact match first, then paused keys, then those closest to their limit.
+/// The best keys seen so far, each with its best rank. A scan can see a key many times, while its usage changes.
+#[derive(Default)]
+struct BestKeys {
+    ranks: BTreeMap<Name, Rank>,
+    ordered: BTreeSet<(Rank, Name)>,
+}
+
+impl BestKeys {
+    fn add(&mut self, key: &str, rank: Rank, most: usize) {
+        let displaced = match self.ranks.get_key_value(key) {
+            Some((name, known)) => Some((*known, name)),
+            None if self.ranks.len() < most => None,
+            None => self.ordered.last().map(|(worst, name)| (*worst, name)),
+        };
+        if let Some((other, name)) = displaced {
+            if (other, &**name) <= (rank, key) {
+                return;
+            }
+            let name = name.clone();
+            self.ranks.remove(&name);
+            self.ordered.remove(&(other, name));
+        }
+        let key = Name::from(key);
+        self.ranks.insert(key.clone(), rank);
+        self.ordered.insert((rank, key));
+    }
+
+    fn into_keys(self) -> Vec<Name> {
+        self.ordered.into_iter().map(|(_, key)| key).collect()
+    }
+}
+
+/// Ranks an exact match first, then paused keys, then those closest to their limit.
 struct KeyRanking<'a> {
     limit: &'a Limit,
     choice: &'a KeySelector<'a>,
-    /// A key can have two entries: with its stored state, and without.
-    best: BTreeSet<(Rank, Name)>,
+    best: BestKeys,
 }
 
 impl KeyRanking<'_> {
@@ -227,23 +258,7 @@ impl KeyRanking<'_> {
         let part = part.checked_div(self.limit.amount_of(key)).unwrap_or(0);
         let is_exact = *key == *self.choice.exact;
         let rank = Reverse((is_exact, is_paused, part, waiting, units));
-        if self.best.len() < 2 * self.choice.most {
-            self.best.insert((rank, key.into()));
-        } else if self
-            .best
-            .last()
-            .is_some_and(|last| (rank, key) < (last.0, &*last.1))
-            && self.best.insert((rank, key.into()))
-        {
-            self.best.pop_last();
-        }
-    }
-
-    fn into_keys(self) -> Vec<Name> {
-        let mut seen = BTreeSet::new();
-        let keys = self.best.into_iter().map(|(_, key)| key);
-        let keys = keys.filter(|key| seen.insert(key.clone()));
-        keys.take(self.choice.most).collect()
+        self.best.add(key, rank, self.choice.most);
     }
 }
 
@@ -282,18 +297,20 @@ async fn select_keys(
     let mut ranking = KeyRanking {
         limit,
         choice,
-        best: BTreeSet::new(),
+        best: BestKeys::default(),
     };
-    let has_many = node.read_local(|view| {
+    let (has_many, queues) = node.read_local(|view| {
         let mut keys = read::active_keys(view, limit);
         for (key, ..) in keys.by_ref().take(FEW_KEYS) {
             ranking.add(view, key, 0, false);
         }
-        Ok(keys.next().is_some())
+        Ok((keys.next().is_some(), view.counts().queues().len()))
     })?;
     let mut next = has_many.then(<(Name, Name)>::default);
+    // New keys can arrive faster than they are scanned. A queue takes up to two steps that are not full.
+    let mut steps = 0..MAX_STEPS + 2 * queues;
     node.scan(|view| {
-        let Some(after) = next.take() else {
+        let (Some(after), Some(_)) = (next.take(), steps.next()) else {
             return Ok(ControlFlow::Break(()));
         };
         next = read::visit_keys(view, limit, &after, KEYS_PER_STEP, |key| {
@@ -317,7 +334,7 @@ async fn select_keys(
         })
     })
     .await?;
-    Ok(ranking.into_keys())
+    Ok(ranking.best.into_keys())
 }
 
 /// For each limit, the usage of its `most` busiest queues; none if the limit has keys.
@@ -426,5 +443,23 @@ pub fn has_role_on_limit(caller: &Caller, any_of: &[Role], limit: &Limit) -> boo
             let mut queues = queues.iter();
             queues.all(|queue| caller.has_role(any_of, RoleScope::Queue(queue)))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_whose_usage_changes_during_a_scan_takes_one_place() {
+        let waiting = |tasks| Reverse((false, false, 0, tasks, 0));
+        let mut best = BestKeys::default();
+        best.add("small", waiting(1), 2);
+        best.add("medium", waiting(2), 2);
+        for tasks in (100..110).chain([0]) {
+            best.add("busy", waiting(tasks), 2);
+        }
+        best.add("small", waiting(1), 2);
+        assert_eq!(best.into_keys(), ["busy", "medium"].map(Name::from));
     }
 }
