@@ -2,9 +2,12 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
+use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -22,8 +25,8 @@ const LARGE: usize = 10 * SMALL;
 const MAX_GROWTH: u32 = 4;
 /// Shorter holds are too noisy to compare.
 const MIN_COMPARED: Duration = Duration::from_micros(500);
-/// A busy machine lengthens holds, so a read has this many attempts to show its shortest.
-const MAX_ATTEMPTS: usize = 30;
+/// Cold caches and periodic work lengthen holds, so a read has this many attempts to show its shortest.
+const MAX_ATTEMPTS: usize = 20;
 
 const SCRAPE: &str = "/metrics";
 /// A method, its request, and a part of its response which shows that it has read the data.
@@ -54,6 +57,10 @@ async fn wait_until(condition: impl AsyncFn() -> bool) {
     tokio::time::timeout(Duration::from_secs(60), polls)
         .await
         .unwrap();
+}
+
+fn thread_cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap()
 }
 
 struct Server {
@@ -119,6 +126,24 @@ impl Server {
         self.running.node.store().checkpoint_now().await.unwrap();
     }
 
+    /// Makes a call, and returns its longest hold. The server runs on this thread, so no hold in one turn of the runtime
+    /// exceeds the turn's CPU time, unless it waited for a core.
+    async fn measure(&self, method: &str, body: &str) -> (String, Duration) {
+        let (store, mut longest) = (self.running.node.store(), Duration::ZERO);
+        let mut call = pin!(self.call(method, body));
+        store.take_lock_stats();
+        loop {
+            let began = thread_cpu_time();
+            let response = call.as_mut().now_or_never();
+            tokio::task::yield_now().await;
+            let hold = store.take_lock_stats().longest_hold;
+            longest = longest.max(hold.min(thread_cpu_time() - began));
+            if let Some(response) = response {
+                return (response, longest);
+            }
+        }
+    }
+
     /// The longest hold of a read, in the best of its attempts. Stops at the first that is at most `enough`.
     async fn longest_hold(
         &self,
@@ -126,11 +151,10 @@ impl Server {
         attempts: usize,
         enough: Duration,
     ) -> Duration {
-        let (store, mut best) = (self.running.node.store(), Duration::MAX);
+        let mut best = Duration::MAX;
         for _ in 0..attempts {
-            store.take_lock_stats();
-            let response = self.call(method, body).await;
-            best = best.min(store.take_lock_stats().longest_hold);
+            let (response, hold) = self.measure(method, body).await;
+            best = best.min(hold);
             assert!(response.contains(expected), "{method} {body}: {response}");
             if best <= enough {
                 break;
