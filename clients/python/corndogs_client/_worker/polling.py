@@ -102,6 +102,8 @@ class Poller:
         what = act.WhichOneof("act") or ""
         method, kind = _CALLS[what]
         request = getattr(act, what)
+        if what == "extend":
+            request.omit_payload = True
         # A worker whose slots are all occupied sends no claims.
         headers = self._headers + abandoned_header(self._holder)
         answer = await self._nodes.call(

@@ -5,6 +5,7 @@
 
 mod cluster_name;
 mod log_format;
+mod memory_limit;
 mod node_id;
 mod notifications;
 mod options;
@@ -17,6 +18,7 @@ mod tests;
 pub mod time_parser;
 mod tls;
 pub mod toml_text;
+pub(crate) mod typos;
 mod url_template;
 pub mod value;
 mod warnings;
@@ -26,6 +28,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 pub use cluster_name::ClusterName;
+pub(crate) use memory_limit::memory_limit;
 pub use options::{ConfigOption, OPTIONS};
 use origin::{CONFIG_ENV_VAR, invalid_value};
 pub use origin::{ConfigError, Origin, OverriddenValue, Setting};

@@ -6,6 +6,7 @@ mod replacement;
 mod snapshots;
 mod space;
 mod staging;
+mod state_lock;
 mod writer;
 
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
 use crate::simulation;
@@ -30,11 +31,13 @@ use crate::store::snapshot::file::{
 };
 use crate::store::view::View;
 use inner::{CheckpointProgress, PROGRESS_SCALE, Signal, WriterState};
+use state_lock::StateLock;
 
 pub(in crate::store) use inner::StoreInner;
 pub use replacement::ReloadFrom;
 pub use space::SpaceEstimate;
 pub use staging::{StagedSnapshot, Staging};
+pub use state_lock::{LockStats, StoreGuard};
 
 /// The store is full when changes use this many times `memtable_bytes`.
 const CAPACITY_FACTOR: usize = 2;
@@ -55,9 +58,6 @@ pub struct Store {
     pub(in crate::store) inner: Arc<StoreInner>,
     _thread: Arc<CheckpointThread>,
 }
-
-/// The locked state, which implements [`View`] and [`crate::store::ViewMut`].
-pub type StoreGuard<'a> = MutexGuard<'a, StoreState>;
 
 impl Store {
     /// Opens the store under a directory, and creates missing files.
@@ -103,7 +103,7 @@ impl Store {
                 published: false,
                 timetable: pacing::DurationEstimator::default(),
             }),
-            state: Mutex::new(state),
+            state: StateLock::new(state),
             is_suspended: AtomicBool::default(),
             job: Mutex::new(None),
             wake: Condvar::new(),
@@ -126,6 +126,31 @@ impl Store {
     /// Locks the state. Release the lock quickly, and call no other method of the store while holding it.
     pub fn lock(&self) -> StoreGuard<'_> {
         self.inner.state.lock()
+    }
+
+    /// The state's cluster version, including every entry whose outcome was reported. Takes no lock.
+    pub fn version(&self) -> u32 {
+        self.inner.state.published.version()
+    }
+
+    /// The index of the last applied entry. Takes no lock.
+    pub fn applied_index(&self) -> u64 {
+        self.inner.state.published.applied_index()
+    }
+
+    /// Whether any queue has an ordering key. Takes no lock.
+    pub fn has_ordered_queues(&self) -> bool {
+        self.inner.state.published.has_ordered_queues()
+    }
+
+    /// The use of the state's lock since the previous call, for tests. Doesn't affect [`Self::lock_metrics`].
+    pub fn take_lock_stats(&self) -> LockStats {
+        self.inner.state.take_stats()
+    }
+
+    /// The acquisitions of the state's lock since the store opened, and its longest hold in the last 10 to 20 seconds.
+    pub fn lock_metrics(&self) -> LockStats {
+        self.inner.state.metrics()
     }
 
     /// False if no call or worker stream waits for a change of the state. Never waits for the lock.
@@ -151,7 +176,7 @@ impl Store {
             // A failing checkpoint makes no progress, so the capacity is not tied to it.
             progress.error.is_none().then_some(progress.written)
         };
-        let state = self.inner.state.lock();
+        let state = &self.inner.state.published;
         let limit = match written {
             Some(written) if state.is_frozen() => {
                 let at_once = self.inner.options.memtable_bytes / 2;
@@ -164,14 +189,14 @@ impl Store {
 
     /// Whether changes have reached their memory limit.
     pub fn is_full(&self) -> bool {
-        self.inner.state.lock().active_bytes() >= self.capacity_bytes()
+        self.inner.state.published.active_bytes() >= self.capacity_bytes()
     }
 
     /// The bytes of changes queued behind the running checkpoint, if log entries are also waiting for it.
     pub fn backpressure_bytes(&self) -> Option<usize> {
         // Entries wait in many short intervals, between which there is capacity.
         let waits = self.inner.is_hurried.load(Ordering::Relaxed) || !self.has_capacity();
-        let state = self.inner.state.lock();
+        let state = &self.inner.state.published;
         (waits && state.is_frozen()).then(|| state.active_bytes())
     }
 
@@ -189,7 +214,7 @@ impl Store {
 
     /// Whether snapshots may refer to payload segments.
     pub fn shares_payloads(&self) -> bool {
-        self.inner.blobs.bytes() > 0 && self.lock().has(crate::version::SHARED_PAYLOADS)
+        self.inner.blobs.bytes() > 0 && crate::version::SHARED_PAYLOADS.is_in(self.version())
     }
 
     /// The directory of the store's files.
@@ -204,7 +229,10 @@ impl Store {
 
     /// Waits until the next log entry may be applied, so that memory stays bounded.
     pub async fn wait_for_capacity(&self) {
-        if simulation::is_enabled() && self.inner.state.lock().is_frozen() {
+        if !simulation::is_enabled() && self.has_capacity() {
+            return;
+        }
+        if simulation::is_enabled() && self.inner.state.published.is_frozen() {
             // A simulation writes too little to fill the memtable, so it counts as full behind a hung checkpoint.
             simulation::wait_for_disk().await;
         }
@@ -229,7 +257,7 @@ impl Store {
     pub async fn checkpoint_now(&self) -> Result<()> {
         let mut progress = self.inner.progress.subscribe();
         let failures = progress.borrow().failures;
-        let index = self.inner.state.lock().header().position.index;
+        let index = self.applied_index();
         self.inner.awaited_index.fetch_max(index, Ordering::Relaxed);
         loop {
             let (done, failed) = {
@@ -264,7 +292,7 @@ impl Store {
             return Ok(());
         };
         loop {
-            let index = self.inner.state.lock().header().position.index;
+            let index = self.applied_index();
             // After a peer's snapshot, the checkpoint is ahead of the log until the next entry arrives.
             if self.checkpoint_index().max(*durable.borrow_and_update()) >= index {
                 return Ok(());

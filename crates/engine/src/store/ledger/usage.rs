@@ -177,6 +177,11 @@ impl Usage {
         keys.map(|(key, usage)| (key, usage.get()))
     }
 
+    /// The number of keys with nonzero usage, summed over all scopes.
+    pub fn key_count(&self) -> usize {
+        self.0.values().map(|scope| scope.keys.len()).sum()
+    }
+
     /// Counts one more task.
     pub fn add_task(&mut self, controls: &Controls, task: &Task) {
         if controls.is_empty() {

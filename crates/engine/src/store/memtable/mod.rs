@@ -25,6 +25,6 @@ mod span_collector;
 pub mod state;
 pub mod tables;
 pub mod task_lists;
-mod timers;
+pub mod timers;
 mod update_offers;
 pub mod waiters;

@@ -26,6 +26,7 @@ use crate::store::ledger::counts::Counts;
 use crate::store::ledger::documents::Documents;
 use crate::store::ledger::history_size::HistorySize;
 use crate::store::ledger::queue_sizes::QueueSizes;
+use crate::store::ledger::recent_runs::{RecentRuns, run_of};
 use crate::store::rows::{
     HashedBytes, Header, Name, Record, RowSizes, StoredHeader, Task, Timer, lane_name, schema,
 };
@@ -47,6 +48,9 @@ pub struct StateSizes {
     pub history: HistorySize,
     pub queues: QueueSizes,
     pub rows: RowSizes,
+    runs: RecentRuns,
+    /// The keys of the runs whose records are blobs, which verification doesn't load.
+    large_runs: Vec<Name>,
 }
 
 impl StateSizes {
@@ -54,6 +58,12 @@ impl StateSizes {
         self.history.add_row(record);
         self.queues.add_row(record);
         self.rows.insert(RowSizes::of(record));
+        if let Record::Expiring(key, row) = record {
+            match row.value.is_empty() && run_of(key).is_some() {
+                true => self.large_runs.push(key.clone()),
+                false => self.runs.insert(key, &row.value),
+            }
+        }
     }
 }
 
@@ -66,6 +76,7 @@ pub struct StoreState {
     /// The first claimable task of each group, and which of them limits admit.
     pub(in crate::store) offers: Offers,
     pub(in crate::store) limit_rows: LimitRowCache,
+    pub(in crate::store) recent_runs: RecentRuns,
     /// Collects wakeups for waiting claims.
     pub(in crate::store) notes: WakeupCollector,
     pub(in crate::store) awaited: Waiters<Name>,
@@ -135,6 +146,7 @@ impl StoreState {
             outdated: StaleEntries::default(),
             offers: Offers::default(),
             limit_rows: LimitRowCache::default(),
+            recent_runs: sizes.runs,
             notes: WakeupCollector::default(),
             awaited: Waiters::default(),
             ends: Waiters::default(),
@@ -159,6 +171,7 @@ impl StoreState {
             hashes: HashHistory::default(),
             dirty_since: None,
         };
+        state.index_large_runs(&sizes.large_runs);
         state.update_offers(Offers::build)?;
         Ok(state)
     }
@@ -331,9 +344,6 @@ impl StoreState {
 
     /// Discards the indexes' lookup hints for queues that no longer need them.
     fn prune_lookup_hints(&mut self) {
-        let counts = self.ledger.counts();
-        let timers = &mut self.tables.timers;
-        timers.retain_queues(|queue| counts.queue(queue).is_some());
         self.tables.ready.retain_skipped(|queue| {
             let expired = TimerRange {
                 queue: Some(queue),

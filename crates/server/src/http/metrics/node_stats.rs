@@ -32,6 +32,7 @@ pub fn write(text: &mut MetricsText, node: &Node) {
     write_history(text, node);
     write_space(text, node);
     write_deliveries(text, node);
+    write_state_lock(text, node);
     let log = node.raft().log().stats();
     let store = node.store().metrics();
     text.gauge(
@@ -96,6 +97,20 @@ pub fn write(text: &mut MetricsText, node: &Node) {
     );
 }
 
+fn write_state_lock(text: &mut MetricsText, node: &Node) {
+    let lock = node.store().lock_metrics();
+    text.counter(
+        "corndogs_state_lock_acquisitions_total",
+        "Acquisitions of the state's lock since the node started",
+        lock.acquisitions,
+    );
+    text.gauge(
+        "corndogs_state_lock_longest_hold_seconds",
+        "Longest time for which the state's lock was held in the last 10 to 20 seconds, in seconds",
+        lock.longest_hold.as_secs_f64(),
+    );
+}
+
 fn write_deliveries(text: &mut MetricsText, node: &Node) {
     text.gauge(
         "corndogs_delivery_bytes",
@@ -119,6 +134,21 @@ fn write_space(text: &mut MetricsText, node: &Node) {
         "corndogs_disk_rejects_submits",
         "1 while the node rejects submits for lack of disk space",
         u8::from(node.disk_rejects_submits()),
+    );
+    text.gauge(
+        "corndogs_memory_names_bytes",
+        "Estimated memory for the keys, states, queues and runs of tasks, in bytes",
+        node.memory().used_bytes(),
+    );
+    text.gauge(
+        "corndogs_memory_names_max_bytes",
+        "Estimated memory above which new keys, states, queues and runs are rejected, in bytes; 0 if there is no limit",
+        node.memory().budget_bytes().unwrap_or(0),
+    );
+    text.gauge(
+        "corndogs_memory_rejects_submits",
+        "1 while the node rejects submits for lack of memory",
+        u8::from(node.memory().problem().is_some()),
     );
 }
 
