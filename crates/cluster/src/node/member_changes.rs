@@ -12,7 +12,6 @@ use crate::raft::network::handshake::PeerInfo;
 use crate::raft::network::host::Requester;
 use crate::raft::quorum::{Voters, format_nodes};
 use crate::raft::{ChangeFailure, GroupStatus};
-use crate::store::View;
 
 /// The polling interval while waiting for a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

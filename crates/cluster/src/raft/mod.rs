@@ -59,7 +59,7 @@ mod timeout_scale;
 pub mod types;
 pub mod verify;
 
-use crate::store::{StagedSnapshot, Store, View, read_log_conflict_marker};
+use crate::store::{StagedSnapshot, Store, read_log_conflict_marker};
 use crate::{background, clock};
 use claimable_hook::ClaimableHook;
 pub use config::RaftOptions;

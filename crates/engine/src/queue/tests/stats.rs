@@ -7,7 +7,7 @@ use super::model::{Event as What, Model, RecordedEvent};
 use super::model_types::Row;
 use super::script::output::print_time;
 use crate::read::queue_stats::{
-    EventTotals, LaneStats, StatsPage, WorkerActivity, history, lanes, workers,
+    EventTotals, LaneSearch, LaneSnapshot, LaneStats, StatsPage, WorkerActivity, history, workers,
 };
 use crate::store::stats::{Event, Histogram, Resolution, SubjectKind, Window};
 use crate::store::{MemoryStore, View};
@@ -117,9 +117,12 @@ pub fn assert_same_stats(store: &MemoryStore, model: &Model) {
             let key = (row.queue.clone(), row.state.clone());
             wanted.entry(key).or_default().add(happened);
         }
-        let (found, has_more) = lanes(store, window, None, None, 1000, &|_| true).unwrap();
+        let (found, has_more) =
+            LaneSnapshot::take(store, window, None).select(None, 1000, &|_| true);
         assert!(!has_more);
+        let mut search = LaneSearch::default();
         for line in found {
+            let line = search.examine(store, line).unwrap();
             let key = (line.queue.to_string(), line.state.to_string());
             let wanted = wanted.remove(&key).unwrap_or_default();
             assert_eq!(EventTotals::of(&line.cell), wanted.totals, "{key:?}");
