@@ -87,7 +87,7 @@ fn newly_limited_keys(view: &impl View, set: &SetLimit) -> usize {
     let queues = view.counts().groups().queues();
     queues
         .filter(|(queue, _)| is_added(queue) && view.controls().group_keys(queue) == by.as_slice())
-        .map(|(_, groups)| groups.lanes().count())
+        .map(|(_, groups)| groups.lane_count())
         .sum()
 }
 
@@ -223,5 +223,5 @@ fn has_many_states(view: &impl View, queue: &str) -> bool {
 
 fn has_many_keys(view: &impl View, queue: &str) -> bool {
     let groups = view.counts().groups().queue(queue);
-    groups.is_some_and(|groups| groups.lanes().nth(FEW_PER_QUEUE).is_some())
+    groups.is_some_and(|groups| groups.lane_count() > FEW_PER_QUEUE)
 }
