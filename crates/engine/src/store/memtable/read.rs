@@ -76,11 +76,14 @@ impl StoreState {
                 .next(queue, lane, Some(&after), self.disk()?)
         };
         let mut first = next(state)?;
-        if self.counts().groups().claimable(queue, state) > 0 {
+        let groups = self.counts().groups();
+        if groups.claimable(queue, state) > 0 {
             first = min_by_claim_order(first, self.offers.next_head(queue, state, Some(after)));
             // A group whose head is at or before that position may have a later task that comes next.
             for group in self.offers.groups_upto(queue, state, after) {
-                first = min_by_claim_order(first, next(&lane_name(&state.into(), group))?);
+                if groups.lane(queue, state, group).claimable() > 1 {
+                    first = min_by_claim_order(first, next(&lane_name(&state.into(), group))?);
+                }
             }
         }
         first
