@@ -163,6 +163,7 @@ gates! {
     11 READ_MARKS "A move that keeps the steps marks the signals that its handler has read, so that they never count as unread."
     11 TICK_DEADLINES "The start deadline of a schedule's task counts from its tick, and a tick that has missed it is skipped."
     11 DISTINCT_PAYLOADS "An idempotency record has the payload of a task once, however often its outcome returns that task."
+    11 MORE_GROUP_REVIEWS "Many groups are also re-evaluated in steps after a limit's pause expires, or a quota's override changes."
 }
 
 /// Enables the test version in debug builds.

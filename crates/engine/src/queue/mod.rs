@@ -71,6 +71,9 @@ pub fn apply_each(
 ) -> Result<Vec<Outcome>, StoreError> {
     let before = store.header().now;
     let now = admin::clock_epoch::begin_entry(store, entry)?;
+    for review in limits::group_review::start_after_pauses(&*store, before, now) {
+        store.record(review)?;
+    }
     store.release_due_capacity()?;
     let mut outcomes = Vec::with_capacity(commands.len());
     let promoted =

@@ -34,7 +34,7 @@ fn may_claim(
     Ok(delay_ns.is_some_and(|delay_ns| delay_ns <= 0))
 }
 
-/// Returns the time in nanoseconds until the next delay or queue pause ends or a start deadline passes, or `None` if
+/// Returns the time in nanoseconds until the next delay or pause ends or a start deadline passes, or `None` if
 /// none is pending. Returns 0 while deferred work is pending.
 ///
 /// # Errors
@@ -43,7 +43,11 @@ pub fn next_due_in_ns(view: &(impl View + ?Sized), now: Now) -> Result<Option<i6
     if cascade::has_pending(view) || group_review::has_pending(view) {
         return Ok(Some(0));
     }
-    let pause_end = view.controls().next_pause_end();
+    let pause_ends = [
+        view.controls().next_pause_end(),
+        group_review::next_pause_end(view),
+    ];
+    let pause_end = pause_ends.into_iter().flatten().min();
     let mut first_ns = pause_end.map(|at_ns| at_ns.saturating_sub(now.steady_ns));
     for timer in Timer::BEFORE_COMMANDS {
         if let Some((due, _)) = view.next_timer(timer, None)? {

@@ -1,14 +1,20 @@
-//! Spreads the work that follows from a change of limits or settings over several log entries.
+//! Spreads the work that follows from a change of limits or settings, or from the end of a limit's pause, over several log entries.
 //!
 //! Such a change can affect every group of a queue, and re-evaluating 100,000 groups in one entry would delay the calls of all queues. So a
 //! queue with many groups gets a review document instead. While it exists, claims find nothing in that queue, and the leader's steps count
 //! it down while the store re-evaluates the groups.
 
+use std::collections::HashSet;
+
+use crate::now::Now;
 use crate::proto::durable::GroupReview;
 use crate::queue::base::document;
 use crate::store::controls::ControlChange;
+use crate::store::group_counts::QueueGroups;
 use crate::store::keyed_limits::AffectedKeys;
-use crate::store::reserved::GROUP_REVIEWS;
+use crate::store::limit_capacity::INDEFINITELY;
+use crate::store::reserved::{GROUP_REVIEWS, SEPARATOR};
+use crate::store::rows::Name;
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
@@ -25,32 +31,69 @@ pub(crate) fn start_reviews(view: &impl View, change: &Change) -> Result<Vec<Cha
     if !view.has(version::GROUP_REVIEWS) {
         return Ok(Vec::new());
     }
-    let groups = view.counts().groups();
-    let queues: Vec<_> = match view.controls().preview(key, after.as_ref())? {
-        ControlChange::Queue(queue) => groups
-            .queues()
-            .filter(|(name, _)| **name == queue)
-            .collect(),
-        ControlChange::Limit(change) if change.affected_keys() == AffectedKeys::All => groups
-            .queues()
-            .filter(|(name, _)| change.covers(name))
-            .collect(),
-        ControlChange::Limit(_) | ControlChange::None | ControlChange::Hold { .. } => Vec::new(),
-    };
-    let sizes = queues
-        .into_iter()
-        .map(|(queue, groups)| (queue, groups.lane_count()));
-    let large = sizes.filter(|(_, groups)| *groups > MAX_IMMEDIATE_GROUPS);
-    let reviews = large.map(|(queue, groups)| {
-        let groups_left = groups as u64;
-        document::write(
-            view,
-            GROUP_REVIEWS,
-            queue.clone(),
-            &GroupReview { groups_left },
-        )
+    Ok(match view.controls().preview(key, after.as_ref())? {
+        ControlChange::Queue(changed) => reviews_of(view, |queue, _| *queue == changed),
+        ControlChange::Limit(change) => match change.affected_keys() {
+            AffectedKeys::All => reviews_of(view, |queue, _| change.covers(queue)),
+            AffectedKeys::Some(keys)
+                if change.counts_units() && view.has(version::MORE_GROUP_REVIEWS) =>
+            {
+                reviews_of(view, |queue, groups| {
+                    change.covers(queue) && has_many_below(groups, &keys)
+                })
+            }
+            AffectedKeys::Some(_) => Vec::new(),
+        },
+        ControlChange::None | ControlChange::Hold { .. } => Vec::new(),
+    })
+}
+
+/// The changes that start reviews because pauses of whole limits have expired since the previous entry. They must be
+/// recorded before the store releases the capacity that is due.
+pub(crate) fn start_after_pauses(view: &impl View, before: Now, now: Now) -> Vec<Change> {
+    let ends = view.controls().limits().pause_ends_after(before.steady_ns);
+    let ended: Vec<_> = ends.filter(|(at_ns, _)| *at_ns <= now.steady_ns).collect();
+    if ended.is_empty() || !view.has(version::MORE_GROUP_REVIEWS) {
+        return Vec::new();
+    }
+    reviews_of(view, |queue, _| {
+        ended.iter().any(|(_, limit)| limit.covers(queue))
+    })
+}
+
+/// The steady time at which the end of a limit's pause may start a review. The leader proposes an entry then, so that
+/// the review doesn't wait for the next claim.
+pub(crate) fn next_pause_end(view: &(impl View + ?Sized)) -> Option<i64> {
+    let limits = view.controls().limits();
+    let ends = limits.pause_ends_after(view.header().now.steady_ns);
+    let first_ns = ends.map(|(at_ns, _)| *at_ns).min()?;
+    let may_be_large = view.counts().total() > MAX_IMMEDIATE_GROUPS as u64;
+    (may_be_large && first_ns != INDEFINITELY).then_some(first_ns)
+}
+
+/// The changes that start a review in each affected queue that has many groups.
+fn reviews_of(view: &impl View, is_affected: impl Fn(&Name, &QueueGroups) -> bool) -> Vec<Change> {
+    let mut reviews = Vec::new();
+    for (queue, groups) in view.counts().groups().queues() {
+        if groups.lane_count() > MAX_IMMEDIATE_GROUPS && is_affected(queue, groups) {
+            let groups_left = groups.lane_count() as u64;
+            let review = GroupReview { groups_left };
+            reviews.push(document::write(view, GROUP_REVIEWS, queue.clone(), &review));
+        }
+    }
+    reviews
+}
+
+/// Whether too many groups to re-evaluate immediately begin with one of these keys.
+fn has_many_below(groups: &QueueGroups, keys: &HashSet<Name>) -> bool {
+    let below = keys.iter().map(|key| {
+        let prefix = format!("{key}{SEPARATOR}");
+        let below = groups.iter_after(&prefix).take(MAX_IMMEDIATE_GROUPS + 1);
+        below
+            .take_while(|(group, _)| group.starts_with(&prefix))
+            .count()
     });
-    Ok(reviews.collect())
+    below.sum::<usize>() > MAX_IMMEDIATE_GROUPS
 }
 
 /// The change that advances the shortest review by a step of `limit` tasks.

@@ -4,10 +4,11 @@ use super::two_stores::{TwoStores, apply_one, claim};
 use super::{submit, uuid_of};
 use crate::now::Now;
 use crate::proto::durable::{
-    ClaimTasks, Ripen, RunTimers, SetLimit, SetQueue, Submit, command::Kind,
+    ClaimTasks, PauseLimit, Ripen, RunTimers, SetLimit, SetQueue, Submit, command::Kind,
 };
 use crate::queue::Outcome;
 use crate::queue::limits::group_review;
+use crate::read::claims::next_due_in_ns;
 use crate::store::{MemoryStore, View};
 
 const S: i64 = 1_000_000_000;
@@ -190,5 +191,122 @@ fn changed_limit_pauses_only_its_large_queue_until_the_review_ends() {
             5001 * u64::from(fits)
         );
         assert_eq!(apply(claim("large")).is_empty(), !fits);
+    }
+}
+
+/// The fewest groups that a queue re-evaluates in steps.
+const MANY_GROUPS: u64 = 5001;
+
+/// A queue `large` whose tasks cost 5 tokens, and have their own `tenant` within one `org`.
+fn large_queue(version: u32, limits: impl IntoIterator<Item = SetLimit>) -> TwoStores {
+    let mut stores = TwoStores::at_version(Now::from_ns(S), version);
+    for limit in limits {
+        stores.apply(Kind::SetLimit(limit));
+    }
+    stores.submit_all((0..MANY_GROUPS).map(|tenant| {
+        let metadata = [("org", "acme".to_owned()), ("tenant", tenant.to_string())];
+        Submit {
+            costs: [("tokens".to_owned(), 5)].into(),
+            metadata: metadata.map(|(key, value)| (key.to_owned(), value)).into(),
+            ..task("large", &format!("task {tenant}"))
+        }
+    }));
+    stores
+}
+
+fn limit_per_tenant() -> SetLimit {
+    SetLimit {
+        name: "tenants".into(),
+        queues: vec!["large".into()],
+        by: vec!["org".into(), "tenant".into()],
+        amount: Some(1),
+        ..SetLimit::default()
+    }
+}
+
+fn admissible(stores: &TwoStores) -> u64 {
+    let state = stores.store().lock();
+    state.admissible("large", "submitted").0.now
+}
+
+/// Runs the leader's steps until no review is left. Returns the most tasks whose admission one step has changed.
+fn finish_reviews(stores: &mut TwoStores) -> u64 {
+    let mut most = 0;
+    while group_review::has_pending(&stores.memory) {
+        let before = admissible(stores);
+        stores.apply(run_timers(&[], false));
+        most = most.max(admissible(stores).abs_diff(before));
+    }
+    most
+}
+
+/// Claims in the tree-based store only, because the reference store is too slow for this many groups.
+fn assert_first_task_is_claimed(stores: &TwoStores) {
+    let mut state = stores.store().lock();
+    state.check().unwrap();
+    let outcome = apply_one(&mut *state, stores.now, Some(claim("large")));
+    let Some(Outcome::Task(Some(task))) = outcome else {
+        panic!("{outcome:?}");
+    };
+    assert_eq!(task.uuid, uuid_of("task 0"));
+}
+
+#[test]
+fn expired_pause_of_a_limit_releases_many_keys_in_steps() {
+    for (version, restarts) in [(10, false), (11, false), (11, true)] {
+        let mut stores = large_queue(version, [limit_per_tenant()]);
+        stores.apply(Kind::PauseLimit(PauseLimit {
+            name: "tenants".into(),
+            pause_s: 10,
+            checked_number: stores.memory.controls().limits().next_number() - 1,
+            ..PauseLimit::default()
+        }));
+        assert!(finish_reviews(&mut stores) < 200);
+        assert_eq!(admissible(&stores), 0);
+        let due_in_ns = |stores: &TwoStores| next_due_in_ns(&stores.memory, stores.now).unwrap();
+        assert_eq!(due_in_ns(&stores), Some(10 * S));
+
+        stores.now = Now::from_ns(11 * S);
+        stores.pass_time();
+        if version == 11 {
+            assert_eq!(admissible(&stores), 0);
+            if restarts {
+                stores.restart();
+            }
+            assert_eq!(stores.claim("large"), None);
+            assert!(finish_reviews(&mut stores) < 200);
+        }
+        assert_eq!(admissible(&stores), MANY_GROUPS);
+        assert_eq!(due_in_ns(&stores), None);
+        assert_first_task_is_claimed(&stores);
+    }
+}
+
+#[test]
+fn changed_override_of_a_quota_reviews_many_keys_below_it_in_steps() {
+    let quota = |overrides: &[(&str, i64)]| SetLimit {
+        name: "tokens".into(),
+        queues: vec!["large".into()],
+        by: vec!["org".into()],
+        unit: "tokens".into(),
+        amount: Some(1_000_000),
+        amounts: overrides
+            .iter()
+            .map(|(key, amount)| ((*key).to_owned(), *amount))
+            .collect(),
+        ..SetLimit::default()
+    };
+    for version in [10, 11] {
+        let mut stores = large_queue(version, [limit_per_tenant(), quota(&[])]);
+        stores.apply(Kind::SetLimit(quota(&[("other", 4)])));
+        assert!(!group_review::has_pending(&stores.memory));
+        for (amount, fitting) in [(4, 0), (500_000, MANY_GROUPS)] {
+            stores.apply(Kind::SetLimit(quota(&[("acme", amount)])));
+            assert_eq!(group_review::has_pending(&stores.memory), version == 11);
+            assert_eq!(admissible(&stores) == fitting, version == 10);
+            finish_reviews(&mut stores);
+            assert_eq!(admissible(&stores), fitting);
+        }
+        assert_first_task_is_claimed(&stores);
     }
 }

@@ -117,7 +117,11 @@ impl<V> CowMap<V> {
         };
         // Names that sort before the first chunk belong in it.
         let later = self.pieces.get(1..).unwrap_or_default();
-        let piece = later.partition_point(begins_before);
+        let piece = match later {
+            // A start and a new limit add all keys in ascending order, the latter under the state's lock.
+            [_, .., last] if begins_before(last) => later.len(),
+            _ => later.partition_point(begins_before),
+        };
         let rows = self.pieces.get(piece);
         let rows = rows.map(|rows| rows.as_slice()).unwrap_or_default();
         (

@@ -170,6 +170,8 @@ pub struct Limits {
     /// The limits that apply to all queues.
     everywhere: Vec<Arc<Limit>>,
     by_number: HashMap<u64, Arc<Limit>>,
+    /// The enforced limits with keys that are or were paused as a whole, and the steady time at which that pause ends.
+    pause_ends: Vec<(i64, Arc<Limit>)>,
     /// The last assigned limit number.
     last_number: u64,
 }
@@ -219,6 +221,12 @@ impl Limits {
         self.by_queue.keys()
     }
 
+    /// The limits whose keys all regain capacity when a pause ends, and that steady time, if it is after `after_ns`.
+    pub fn pause_ends_after(&self, after_ns: i64) -> impl Iterator<Item = &(i64, Arc<Limit>)> {
+        let ends = self.pause_ends.iter();
+        ends.filter(move |(until_ns, _)| *until_ns > after_ns)
+    }
+
     /// Applies a document change. Returns the limit before and after, unless both admit the same claims.
     pub(super) fn apply(
         &mut self,
@@ -245,8 +253,15 @@ impl Limits {
         self.by_queue.clear();
         self.everywhere.clear();
         self.by_number.clear();
+        self.pause_ends.clear();
         for limit in self.by_name.values() {
             self.by_number.insert(limit.kept.number, limit.clone());
+            if let Some(pause) = &limit.kept.pause
+                && limit.depth() > 0
+                && limit.is_enforced()
+            {
+                self.pause_ends.push((pause.until_ns, limit.clone()));
+            }
             if limit.kept.queues.is_empty() {
                 self.everywhere.push(limit.clone());
             }
@@ -270,7 +285,7 @@ pub struct LimitChange {
 /// The keys whose capacity a change of a limit can affect.
 #[derive(Debug, PartialEq, Eq)]
 pub enum AffectedKeys {
-    /// These keys, and the longer keys that begin with them.
+    /// These keys. If [`LimitChange::counts_units`], also the longer keys that begin with them.
     Some(HashSet<Name>),
     /// All keys.
     All,
@@ -285,6 +300,11 @@ impl LimitChange {
     /// The limit before and after the change, where it exists.
     pub fn versions(&self) -> impl Iterator<Item = &Arc<Limit>> {
         self.before.iter().chain(&self.after)
+    }
+
+    /// Whether the limit counts units, so that the amount of a key decides which of the tasks below it can never fit.
+    pub fn counts_units(&self) -> bool {
+        self.versions().any(|limit| !limit.kept.unit.is_empty())
     }
 
     /// The keys whose capacity the change can affect.

@@ -90,7 +90,9 @@ impl StoreState {
         let covers = |queue: &Name| change.covers(queue);
         self.update_offers(|offers, look| match change.affected_keys() {
             AffectedKeys::All => offers.review_all(look, covers),
-            AffectedKeys::Some(keys) => offers.review_keys(look, &keys, covers),
+            AffectedKeys::Some(keys) => {
+                offers.review_keys(look, &keys, change.counts_units(), covers)
+            }
         })
     }
 

@@ -105,13 +105,13 @@ impl Offers {
         nodes.into_iter().try_for_each(|id| self.evaluate(look, id))
     }
 
-    /// Re-evaluates the nodes whose capacity has been released by now.
+    /// Re-evaluates the nodes whose capacity has been released by now, or leaves them to their queue's review.
     pub fn fire_timers(&mut self, look: &mut EvalContext<'_, impl OfferSource>) -> Result<()> {
         let now_ns = look.state.header().now.steady_ns;
         while self.is_due(now_ns)
             && let Some((_, id)) = self.timers.pop_first()
         {
-            self.evaluate(look, id)?;
+            self.review(look, id)?;
         }
         Ok(())
     }

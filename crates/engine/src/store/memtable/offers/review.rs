@@ -1,4 +1,4 @@
-//! Re-evaluates groups after a change to limits or queue settings.
+//! Re-evaluates groups after a change to limits or queue settings, or the end of a limit's pause.
 //!
 //! If the queue has a review document (`queue::limits::group_review`), its claims wait, and the work is spread over
 //! several log entries. No command sees the intermediate state, so a node that restarts in the meantime and evaluates
@@ -31,11 +31,26 @@ impl Offers {
         Ok(())
     }
 
-    /// Re-evaluates some keys, and the keys below them, in some queues.
+    /// Re-evaluates a node, now or in the course of its queue's review.
+    pub(super) fn review(
+        &mut self,
+        look: &mut EvalContext<'_, impl OfferSource>,
+        id: Id,
+    ) -> Result<()> {
+        let queue = self.lane_of(id).0.clone();
+        if look.state.documents().get(GROUP_REVIEWS, &queue).is_none() {
+            return self.evaluate(look, id);
+        }
+        self.unreviewed.entry(queue).or_default().push(id);
+        Ok(())
+    }
+
+    /// Re-evaluates some keys in some queues, and optionally the keys below them.
     pub fn review_keys(
         &mut self,
         look: &mut EvalContext<'_, impl OfferSource>,
         changed: &HashSet<Name>,
+        includes_below: bool,
         is_affected: impl Fn(&Name) -> bool,
     ) -> Result<()> {
         for key in changed {
@@ -44,14 +59,13 @@ impl Offers {
                 key => format!("{key}{SEPARATOR}"),
             };
             let below = self.nodes_from(&prefix);
-            let below = below.take_while(|id| self.nodes[*id].key.starts_with(&prefix));
+            let below =
+                below.take_while(|id| includes_below && self.nodes[*id].key.starts_with(&prefix));
             let nodes = self.nodes_of(key).chain(below);
             let nodes: Vec<Id> = nodes
                 .filter(|id| is_affected(&self.lane_of(*id).0))
                 .collect();
-            nodes
-                .into_iter()
-                .try_for_each(|id| self.evaluate(look, id))?;
+            nodes.into_iter().try_for_each(|id| self.review(look, id))?;
         }
         Ok(())
     }
