@@ -8,6 +8,8 @@ from features import needs
 from grpc import StatusCode
 from harness import until
 
+from corndogs_client._proto import corndogs_pb2 as pb
+
 WAIT = {"do": "wait"}
 
 
@@ -126,6 +128,25 @@ def row_15_without_streams_it_goes_on_with_calls(trial):
     trial.worker(gate.address)
     for _ in range(2):
         trial.ends(trial.submit())
+
+
+@needs("polling")
+def row_15_a_heartbeat_does_not_download_the_payload(trial):
+    gate, extended = trial.gate(), []
+
+    def record(data):
+        extended.append(pb.ExtendTaskResponse.FromString(data).task)
+        return data
+
+    gate.rewrite_response["ExtendTask"] = record
+    gate.reject_streams()
+    worker = trial.worker(gate.address, lease_s=6)
+    uuid = trial.submit(WAIT)
+    worker.wait("begun", uuid)
+    until(lambda: len(extended) > 1, "two heartbeats")
+    assert {(task.uuid, task.payload) for task in list(extended)} == {(uuid, b"")}
+    worker.do("go")
+    trial.ends(uuid)
 
 
 @needs("polling")

@@ -183,6 +183,9 @@ func (l *Link) call(ctx context.Context, operation wire.Operation) (wire.Operati
 		Step *wire.Step
 		Task *wire.Task
 	}
+	if extend, isExtend := operation.(*wire.Extend); isExtend {
+		extend.OmitPayload = true
+	}
 	_, method := operation.Names()
 	header := l.claimHeader(l.countAbandoned())
 	key := cmp.Or(keyOf(operation), nodes.NewKey())

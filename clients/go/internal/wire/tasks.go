@@ -287,6 +287,7 @@ type Extend struct {
 	OnlyProgress bool           `json:"onlyProgress,omitempty"`
 	Handler      *HandlerReport `json:"handler,omitempty"`
 	OnlyHandler  bool           `json:"onlyHandler,omitempty"`
+	OmitPayload  bool           `json:"omitPayload,omitempty"`
 }
 
 // Names implements Operation.

@@ -103,7 +103,8 @@ export class Session implements StreamOwner {
     try {
       type Response = wire.Found & wire.Answer & { step?: wire.Step };
       const policy = { signal, idempotencyKey: key, failsIfDiskFull: true };
-      const { task, step, ...fields } = await this.nodes.call<Response>(METHODS[kind], request, policy);
+      const body = kind === "extend" ? { ...request, omitPayload: true } : request;
+      const { task, step, ...fields } = await this.nodes.call<Response>(METHODS[kind], body, policy);
       if (!task && !step) return { ...fields, error: errorOf("not_found", "the task is no longer held") };
       return step
         ? { steps: [step], warnings: fields.warnings }

@@ -25,7 +25,7 @@ module Corndogs
           raise StopIteration if lease.stopped? || lease.outlived_hold?
 
           begin
-            Sidekiq.cluster.call("ExtendTask", lease.target.update(timeout: DURATION), retry_for: 0)
+            Sidekiq.cluster.call("ExtendTask", lease.target.update(timeout: DURATION, omitPayload: true), retry_for: 0)
           rescue Rejected => e
             raise unless e.code == "failed_precondition"
           end
