@@ -2,9 +2,11 @@
 
 import base64
 import json
+import re
 import sys
 import urllib.error
 import urllib.request
+from pathlib import Path
 
 import grpc
 import pytest
@@ -25,6 +27,11 @@ def post(server, method, **fields):
     request = urllib.request.Request(url, json.dumps(fields).encode(), {"content-type": "application/json"})
     with urllib.request.urlopen(request, timeout=PATIENCE) as response:
         return json.load(response)
+
+
+def peak_memory(server):
+    [kib] = re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{server.process.pid}/status").read_text(encoding="utf-8"))
+    return int(kib) << 10
 
 
 def test_duplicates_omit_their_payloads_for_every_caller(server):
@@ -76,6 +83,21 @@ def test_pages_of_large_queue_settings_are_small_and_complete(server):
         second = call(request.SerializeToString(), timeout=PATIENCE)
     assert (first.more, second.more) == (True, False)
     assert [(one.queue, len(one.weights)) for one in (*first.queues, *second.queues)] == [(queue, 1000) for queue in queues]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_concurrent_counts_of_many_queues_need_little_more_memory_than_their_responses(server):
+    for batch in range(5):
+        post(server, "SubmitTasks", tasks=[{"queue": f"q{batch}-{number}"} for number in range(1000)])
+
+    with grpc.insecure_channel(f"127.0.0.1:{server.port}") as channel:
+        call = channel.unary_unary(f"{SERVICE}/GetQueueAndStateCounts")
+        alone = call(b"", timeout=PATIENCE)
+        before = peak_memory(server)
+        calls = [call.future(b"", timeout=PATIENCE) for _ in range(100)]
+        assert all(one.result() == alone for one in calls)
+    assert len(pb.GetQueueAndStateCountsResponse.FromString(alone).queue_and_state_counts) == 5000
+    assert peak_memory(server) - before < 5 * len(alone) * len(calls)
 
 
 def test_a_batch_completes_all_tasks_and_returns_only_its_first_warnings(server):

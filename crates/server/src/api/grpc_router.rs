@@ -14,7 +14,6 @@ use tonic::server::{Grpc, ServerStreamingService};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-use super::queues::counts;
 use super::raw_codec::{CallFn, CallFuture, CallHandler, RawCodec, Reply, ReplyStream};
 use super::routes::{Calls, answer};
 use super::tasks::work;
@@ -64,13 +63,9 @@ impl GrpcRouter {
         let Some(CallHandler::One(call)) = answer(path) else {
             return Err(Status::unimplemented(""));
         };
-        let is_unbounded = counts::has_unbounded_response(path);
         let answered = call(self.calls.clone(), Request::from_http(request)).await?;
         let (metadata, reply, extensions) = answered.into_parts();
-        let mut response = HttpResponse::new(match is_unbounded {
-            true => counts::off_thread(move || reply.to_bytes()).await?,
-            false => reply.to_bytes(),
-        });
+        let mut response = HttpResponse::new(reply.to_bytes());
         *response.headers_mut() = metadata.into_headers();
         *response.extensions_mut() = extensions;
         Ok(response)

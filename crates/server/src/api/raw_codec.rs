@@ -5,12 +5,15 @@
 
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, Stream, StreamExt};
 use prost::Message;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Request, Response, Status};
+
+/// The size of gRPC's prefix: a flag and the message's length.
+const PREFIX_BYTES: usize = 1 + size_of::<u32>();
 
 /// The future result of a call.
 pub type CallFuture<T> = BoxFuture<'static, Result<Response<T>, Status>>;
@@ -57,11 +60,42 @@ impl<M: Message> WriteMessage for M {
     fn to_frame(&self) -> Result<Bytes, Status> {
         let length = u32::try_from(self.encoded_len())
             .map_err(|_| Status::resource_exhausted("the response exceeds 4 GiB"))?;
-        let mut frame = Vec::with_capacity(1 + size_of::<u32>() + length as usize);
+        let mut frame = Vec::with_capacity(PREFIX_BYTES + length as usize);
         frame.push(0);
         frame.extend(length.to_be_bytes());
         self.encode_raw(&mut frame);
         Ok(frame.into())
+    }
+}
+
+/// A response message that its handler has already encoded.
+pub struct EncodedMessage {
+    frame: Bytes,
+}
+
+impl EncodedMessage {
+    /// Encodes a message.
+    ///
+    /// # Errors
+    /// If it is too large for gRPC.
+    pub fn new(message: &impl Message) -> Result<Self, Status> {
+        let frame = message.to_frame()?;
+        Ok(Self { frame })
+    }
+}
+
+impl WriteMessage for EncodedMessage {
+    fn write(&self, buf: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buf.put_slice(&self.to_bytes());
+        Ok(())
+    }
+
+    fn to_bytes(&self) -> Bytes {
+        self.frame.slice(PREFIX_BYTES..)
+    }
+
+    fn to_frame(&self) -> Result<Bytes, Status> {
+        Ok(self.frame.clone())
     }
 }
 
@@ -76,7 +110,7 @@ pub fn decode_request<M: Message + Default>(request: Request<Bytes>) -> Result<R
 }
 
 /// Boxes a response message, which is encoded later.
-pub fn box_reply(answer: Response<impl Message + 'static>) -> Response<Reply> {
+pub fn box_reply(answer: Response<impl WriteMessage + Send + 'static>) -> Response<Reply> {
     answer.map(|message| Box::new(message) as Reply)
 }
 

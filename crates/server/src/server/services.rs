@@ -10,7 +10,6 @@ use super::bodies::RequestBody;
 use super::listener::ResponseFuture;
 use crate::access::AccessGuard;
 use crate::api::grpc_router::GrpcRouter;
-use crate::api::queues::counts;
 use crate::proto::{PUBLIC_DESCRIPTORS, SCALER_DESCRIPTORS};
 
 /// gRPC reflection, which also rejects unknown methods. Few nodes are ever asked, so the descriptors are decoded on demand.
@@ -46,10 +45,6 @@ impl Services {
         if !GrpcRouter::has_route(uri.path()) {
             return Box::pin(REFLECTION.clone().call(request));
         }
-        let answer = self.corndogs.call(uri.path(), request);
-        match counts::has_unbounded_response(uri.path()) {
-            true => Box::pin(async { Ok(counts::encode_off_thread(answer.await?).await) }),
-            false => answer,
-        }
+        self.corndogs.call(uri.path(), request)
     }
 }

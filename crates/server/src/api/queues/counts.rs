@@ -5,15 +5,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use http_body_util::BodyExt;
-use hyper::body::Body as _;
+use prost::Message;
 use tonic::Status;
-use tonic::body::Body;
-use tonic::codegen::http::Response;
 
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::convert::validate;
+use crate::api::raw_codec::EncodedMessage;
 use crate::api::request::authorization::COUNT;
 use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
@@ -30,7 +28,7 @@ pub async fn get_queues(
     backend: &Backend,
     _: GetQueuesRequest,
     caller: Arc<Caller>,
-) -> Result<GetQueuesResponse, Status> {
+) -> Result<EncodedMessage, Status> {
     read_counts(backend, move |all| queue_names(all, &caller)).await
 }
 
@@ -38,7 +36,7 @@ pub async fn get_by_queue(
     backend: &Backend,
     _: GetQueueTaskCountsRequest,
     caller: Arc<Caller>,
-) -> Result<GetQueueTaskCountsResponse, Status> {
+) -> Result<EncodedMessage, Status> {
     read_counts(backend, move |all| count_by_queue(all, &caller)).await
 }
 
@@ -46,7 +44,7 @@ pub async fn get_by_state(
     backend: &Backend,
     request: GetTaskStateCountsRequest,
     _: Arc<Caller>,
-) -> Result<GetTaskStateCountsResponse, Status> {
+) -> Result<EncodedMessage, Status> {
     validate::name("queue", &request.queue)?;
     read_counts(backend, |all| count_by_state(all, request.queue)).await
 }
@@ -55,7 +53,7 @@ pub async fn get_by_queue_and_state(
     backend: &Backend,
     _: GetQueueAndStateCountsRequest,
     caller: Arc<Caller>,
-) -> Result<GetQueueAndStateCountsResponse, Status> {
+) -> Result<EncodedMessage, Status> {
     read_counts(backend, move |all| count_by_queue_and_state(all, &caller)).await
 }
 
@@ -63,38 +61,17 @@ pub async fn get_by_queue_and_state(
 ///
 /// # Errors
 /// If the node cannot guarantee that.
-async fn read_counts<T: Send + 'static>(
+async fn read_counts<T: Message + 'static>(
     backend: &Backend,
     answer: impl FnOnce(&Queues) -> T + Send + 'static,
-) -> Result<T, Status> {
+) -> Result<EncodedMessage, Status> {
     let queues = backend
         .node
         .read(|view| Ok(view.counts().queues().clone()))
         .await
         .map_err(to_status)?;
-    off_thread(move || answer(&queues)).await
-}
-
-/// Whether the response of a call grows with the number of queues.
-pub fn has_unbounded_response(path: &str) -> bool {
-    let method = path.strip_prefix("/corndogs.v1alpha1.CorndogsService/");
-    matches!(
-        method,
-        Some("GetQueues" | "GetQueueTaskCounts" | "GetTaskStateCounts" | "GetQueueAndStateCounts")
-    )
-}
-
-/// Encodes such a response on the dedicated thread. An error response has no body and must not be given one, because
-/// gRPC clients accept a trailers-only response only if the stream ends with the headers.
-pub async fn encode_off_thread(answer: Response<Body>) -> Response<Body> {
-    if answer.body().is_end_stream() {
-        return answer;
-    }
-    let (head, body) = answer.into_parts();
-    match off_thread(|| futures::executor::block_on(body.collect())).await {
-        Ok(Ok(encoded)) => Response::from_parts(head, Body::new(encoded)),
-        Ok(Err(status)) | Err(status) => status.into_http(),
-    }
+    // A message is over ten times as large as its encoding, so it must not wait behind the jobs of other calls.
+    off_thread(move || EncodedMessage::new(&answer(&queues))).await?
 }
 
 /// Runs work on the dedicated thread.
