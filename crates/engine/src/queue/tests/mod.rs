@@ -23,7 +23,6 @@ mod limit_replay;
 mod limit_trees;
 mod lists;
 mod malformed;
-mod memory_growth;
 mod model;
 mod model_assertions;
 mod model_types;

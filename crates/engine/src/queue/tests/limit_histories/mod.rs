@@ -5,6 +5,7 @@ mod declined;
 mod fairness;
 mod handlers;
 mod limit_options;
+mod memory_growth;
 mod operations;
 mod operator_actions;
 mod oracle;

@@ -2,13 +2,13 @@
 
 use uuid::Uuid;
 
-use super::two_stores::TwoStores;
-use super::{bytes_of, submit};
 use crate::now::Now;
 use crate::proto::durable::{
     Cancel, Complete, OrderBy, SetLimit, SetQueue, Submit, Target, Update, command::Kind,
 };
 use crate::queue::limits::memory_growth::{oversized_setting, task_adds_names, work_adds_names};
+use crate::queue::tests::two_stores::TwoStores;
+use crate::queue::tests::{bytes_of, submit};
 use crate::store::View;
 use crate::store::name_memory::NameMemory;
 
