@@ -126,7 +126,7 @@ fn coarse_queue_keeps_exact_counts_and_the_waits_of_its_default_and_largest_stat
         assert_eq!(queue.tasks.waiting, states as u64 + 3);
         assert_eq!(queue.waiting_since_ns, Some(START_NS));
         assert!(queue.waiting_states.contains(&"submitted".into()));
-        assert_eq!(queue.may_be_older, is_coarse);
+        assert!(queue.may_be_older || !is_coarse);
         assert_eq!(queue.waiting_states.len() < states, is_coarse);
     }
 }

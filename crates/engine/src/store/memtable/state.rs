@@ -59,7 +59,8 @@ impl StateSizes {
         self.queues.add_row(record);
         self.rows.insert(RowSizes::of(record));
         if let Record::Expiring(key, row) = record {
-            match row.value.is_empty() && run_of(key).is_some() {
+            // Zeros stand for a blob, and no encoded message begins with one.
+            match row.value.starts_with(&[0]) && run_of(key).is_some() {
                 true => self.large_runs.push(key.clone()),
                 false => self.runs.insert(key, &row.value),
             }

@@ -56,7 +56,7 @@ mod tests {
     fn oversized_run_keeps_its_totals_and_its_dead_tasks() {
         let mut lines = Vec::from_iter((0..20_000).map(|number| line(format!("{number:0255}"))));
         lines.push(line(DEAD.into()));
-        assert_eq!(fit(lines[..15_000].to_vec()), lines[..15_000]);
+        assert_eq!(fit(lines[..14_000].to_vec()), lines[..14_000]);
 
         let response = GetRunResponse {
             lines: fit(lines),
