@@ -126,17 +126,24 @@ impl Server {
         self.running.node.store().checkpoint_now().await.unwrap();
     }
 
-    /// Makes a call, and returns its longest hold. The server runs on this thread, so no hold in one turn of the runtime
-    /// exceeds the turn's CPU time, unless it waited for a core.
+    /// Makes a call, and returns its longest hold. The server runs on this thread, so no hold between two polls
+    /// exceeds the thread's CPU time between them, unless it waited for a core.
     async fn measure(&self, method: &str, body: &str) -> (String, Duration) {
         let (store, mut longest) = (self.running.node.store(), Duration::ZERO);
         let mut call = pin!(self.call(method, body));
+        let mut is_idle = false;
         store.take_lock_stats();
         loop {
             let began = thread_cpu_time();
             let response = call.as_mut().now_or_never();
-            tokio::task::yield_now().await;
-            let hold = store.take_lock_stats().longest_hold;
+            match is_idle {
+                // Spinning would starve the low-priority threads for which the call waits.
+                true => tokio::time::sleep(Duration::from_millis(1)).await,
+                false => tokio::task::yield_now().await,
+            }
+            let stats = store.take_lock_stats();
+            is_idle = stats.acquisitions == 0;
+            let hold = stats.longest_hold;
             longest = longest.max(hold.min(thread_cpu_time() - began));
             if let Some(response) = response {
                 return (response, longest);
