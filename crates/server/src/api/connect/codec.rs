@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 use prost_reflect::{DynamicMessage, MethodDescriptor};
-use tokio::sync::Semaphore;
 use tonic::Status;
 
 use super::format::MessageFormat;
@@ -21,9 +20,6 @@ use crate::reload::BYTE_ORDER_MARK;
 static JSON_THREAD: SerialWorker = SerialWorker::new("json");
 /// Responses of at least this size are serialized on the JSON thread.
 const OFFLOAD_RESPONSE_BYTES: usize = 64 << 10;
-/// The bytes of responses that may wait for the JSON thread.
-const MAX_QUEUED_BYTES: usize = 32 << 20;
-static QUEUED_BYTES: Semaphore = Semaphore::const_new(MAX_QUEUED_BYTES);
 /// Requests of at least this size are parsed on the JSON thread.
 const OFFLOAD_REQUEST_BYTES: usize = 256 << 10;
 
@@ -73,11 +69,6 @@ impl Codec {
                 to_json(&self.method, &message)
             }
             MessageFormat::Json => {
-                // The budget for messages counts only encoded responses, and holds back further calls when it is spent.
-                let bytes = message.len().min(MAX_QUEUED_BYTES) as u32;
-                let Ok(_queued) = QUEUED_BYTES.try_acquire_many(bytes) else {
-                    return to_json(&self.method, &message);
-                };
                 let method = self.method.clone();
                 let written = JSON_THREAD.run(move || to_json(&method, &message)).await;
                 written.map_err(|error| Status::unavailable(error.to_string()))?
