@@ -126,8 +126,25 @@ fn coarse_queue_keeps_exact_counts_and_the_waits_of_its_default_and_largest_stat
         assert_eq!(queue.tasks.waiting, states as u64 + 3);
         assert_eq!(queue.waiting_since_ns, Some(START_NS));
         assert!(queue.waiting_states.contains(&"submitted".into()));
-        assert!(queue.may_be_older || !is_coarse);
         assert_eq!(queue.waiting_states.len() < states, is_coarse);
+    }
+}
+
+#[test]
+fn latency_is_a_lower_bound_once_a_queue_has_unexamined_states() {
+    for (states, is_coarse) in [(MAX_STATES, false), (MAX_STATES + 1, true)] {
+        let mut store = MemoryStore::new();
+        // Delayed, because many states with claimable tasks also exhaust the search for lower priorities.
+        let delayed = (1..states).map(|number| {
+            Kind::Submit(Submit {
+                current_state: format!("awaiting-{number}"),
+                not_before_ns: START_NS + MINUTE_NS,
+                ..submit(&format!("task-{number}"))
+            })
+        });
+        let tasks = delayed.chain([Kind::Submit(submit("waiting"))]);
+        run(&mut store, START_NS, tasks.collect());
+        assert_eq!(shown(&store, START_NS + 1).may_be_older, is_coarse);
     }
 }
 
