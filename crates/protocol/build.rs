@@ -85,6 +85,8 @@ const HIDDEN_FIELDS: &[&str] = &[
     "Task.requeue_time",
     "Task.is_lease_expired",
     "Task.overrun",
+    "Task.has_default_attempts",
+    "Task.has_default_backoff",
     "GetQueueResponse.default_retention",
     "GetQueueResponse.read_at",
     "GetLimitsResponse.is_name_taken",

@@ -164,6 +164,11 @@ gates! {
     11 TICK_DEADLINES "The start deadline of a schedule's task counts from its tick, and a tick that has missed it is skipped."
     11 DISTINCT_PAYLOADS "An idempotency record has the payload of a task once, however often its outcome returns that task."
     11 MORE_GROUP_REVIEWS "Many groups are also re-evaluated in steps after a limit's pause expires, or a quota's override changes."
+    11 STAGE_SETTINGS "A stage can have its own retry policy, lease, time limit, acceptable wait and deadline."
+    11 STAGE_RETRIES "A retry policy is resolved at each submit, move and claim, a move resets the failures, and every failure backs off."
+    11 STAGE_LIMITS "A limit can apply to one stage."
+    11 ONE_RATE_LIMIT "A queue's `max_claims_per_s` is stored as its rate limit."
+    11 KEYS_UNTIL_FINISHED "A task holds its ordering key from its first claim until it is archived, unless its stage releases the key."
 }
 
 /// Enables the test version in debug builds.

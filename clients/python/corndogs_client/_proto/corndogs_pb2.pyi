@@ -55,7 +55,7 @@ HANDLER_STATE_RUNNING: HandlerState
 HANDLER_STATE_ENDED: HandlerState
 
 class Task(_message.Message):
-    __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "submit_time", "update_time", "timeout", "payload", "priority", "attempt", "worker", "expires_at", "not_before", "metadata", "unique_key", "claim_timeout", "max_attempts", "retry_backoff", "last_error", "keep_result", "start_by", "progress", "join", "run", "costs", "used", "failed_attempts", "step_count", "is_canceling", "reports_handler", "is_reserved", "requested_retries", "requeue_time", "is_lease_expired", "stage", "overrun", "payload_omitted")
+    __slots__ = ("uuid", "queue", "current_state", "auto_target_state", "submit_time", "update_time", "timeout", "payload", "priority", "attempt", "worker", "expires_at", "not_before", "metadata", "unique_key", "claim_timeout", "max_attempts", "retry_backoff", "last_error", "keep_result", "start_by", "progress", "join", "run", "costs", "used", "failed_attempts", "step_count", "is_canceling", "reports_handler", "is_reserved", "requested_retries", "requeue_time", "is_lease_expired", "stage", "overrun", "payload_omitted", "has_default_attempts", "has_default_backoff")
     class MetadataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -114,6 +114,8 @@ class Task(_message.Message):
     STAGE_FIELD_NUMBER: _ClassVar[int]
     OVERRUN_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_OMITTED_FIELD_NUMBER: _ClassVar[int]
+    HAS_DEFAULT_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    HAS_DEFAULT_BACKOFF_FIELD_NUMBER: _ClassVar[int]
     uuid: str
     queue: str
     current_state: str
@@ -151,7 +153,9 @@ class Task(_message.Message):
     stage: str
     overrun: Overrun
     payload_omitted: bool
-    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., submit_time: _Optional[int] = ..., update_time: _Optional[int] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., expires_at: _Optional[int] = ..., not_before: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., unique_key: _Optional[str] = ..., claim_timeout: _Optional[int] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., last_error: _Optional[str] = ..., keep_result: bool = ..., start_by: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., join: _Optional[_Union[Join, _Mapping]] = ..., run: _Optional[str] = ..., costs: _Optional[_Mapping[str, int]] = ..., used: _Optional[_Mapping[str, int]] = ..., failed_attempts: _Optional[int] = ..., step_count: _Optional[int] = ..., is_canceling: bool = ..., reports_handler: bool = ..., is_reserved: bool = ..., requested_retries: _Optional[int] = ..., requeue_time: _Optional[int] = ..., is_lease_expired: bool = ..., stage: _Optional[str] = ..., overrun: _Optional[_Union[Overrun, _Mapping]] = ..., payload_omitted: bool = ...) -> None: ...
+    has_default_attempts: bool
+    has_default_backoff: bool
+    def __init__(self, uuid: _Optional[str] = ..., queue: _Optional[str] = ..., current_state: _Optional[str] = ..., auto_target_state: _Optional[str] = ..., submit_time: _Optional[int] = ..., update_time: _Optional[int] = ..., timeout: _Optional[int] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., expires_at: _Optional[int] = ..., not_before: _Optional[int] = ..., metadata: _Optional[_Mapping[str, str]] = ..., unique_key: _Optional[str] = ..., claim_timeout: _Optional[int] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[_queues_pb2.RetryBackoff, _Mapping]] = ..., last_error: _Optional[str] = ..., keep_result: bool = ..., start_by: _Optional[int] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., join: _Optional[_Union[Join, _Mapping]] = ..., run: _Optional[str] = ..., costs: _Optional[_Mapping[str, int]] = ..., used: _Optional[_Mapping[str, int]] = ..., failed_attempts: _Optional[int] = ..., step_count: _Optional[int] = ..., is_canceling: bool = ..., reports_handler: bool = ..., is_reserved: bool = ..., requested_retries: _Optional[int] = ..., requeue_time: _Optional[int] = ..., is_lease_expired: bool = ..., stage: _Optional[str] = ..., overrun: _Optional[_Union[Overrun, _Mapping]] = ..., payload_omitted: bool = ..., has_default_attempts: bool = ..., has_default_backoff: bool = ...) -> None: ...
 
 class Overrun(_message.Message):
     __slots__ = ("attempt", "time_limit")

@@ -15,7 +15,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#corndogs_client/_proto/limits.proto\x12\x18\x63orndogs_client.v1alpha1\"\xc5\x03\n\x05Limit\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06queues\x18\x02 \x03(\t\x12\n\n\x02\x62y\x18\x03 \x03(\t\x12\x0c\n\x04unit\x18\x04 \x01(\t\x12\x13\n\x06\x61mount\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x0b\n\x03per\x18\x06 \x01(\x03\x12=\n\x07\x61mounts\x18\x07 \x03(\x0b\x32,.corndogs_client.v1alpha1.Limit.AmountsEntry\x12\x13\n\x06smooth\x18\x08 \x01(\x08H\x01\x88\x01\x01\x12\x1b\n\x0e\x63ount_from_end\x18\t \x01(\x08H\x02\x88\x01\x01\x12\x39\n\x05tiers\x18\n \x03(\x0b\x32*.corndogs_client.v1alpha1.Limit.TiersEntry\x12\x16\n\x0eunlimited_keys\x18\x0b \x03(\t\x12\x17\n\x0funlimited_tiers\x18\x0c \x03(\t\x1a.\n\x0c\x41mountsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\x1a,\n\nTiersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\x42\t\n\x07_amountB\t\n\x07_smoothB\x11\n\x0f_count_from_end\"Q\n\x0fSetLimitRequest\x12.\n\x05limit\x18\x01 \x01(\x0b\x32\x1f.corndogs_client.v1alpha1.Limit\x12\x0e\n\x06remove\x18\x02 \x01(\x08\"M\n\x10GetLimitsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08max_keys\x18\x02 \x01(\x05\x12\x0c\n\x04\x66ind\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\t\"c\n\x11PauseLimitRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x11\n\tpause_for\x18\x03 \x01(\x03\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x10\n\x08\x61ll_keys\x18\x05 \x01(\x08\"\xde\x01\n\x11GetLimitsResponse\x12/\n\x06limits\x18\x01 \x03(\x0b\x32\x1f.corndogs_client.v1alpha1.Limit\x12\x30\n\x04uses\x18\x02 \x03(\x0b\x32\".corndogs_client.v1alpha1.LimitUse\x12\x11\n\tpreparing\x18\x03 \x03(\t\x12<\n\tuncounted\x18\x04 \x03(\x0b\x32).corndogs_client.v1alpha1.UncountedClaims\x12\x15\n\ris_name_taken\x18\x05 \x01(\x08\"^\n\x0fUncountedClaims\x12\r\n\x05limit\x18\x01 \x01(\t\x12\x13\n\x0bmissing_key\x18\x02 \x01(\x03\x12\x14\n\x0cmissing_cost\x18\x03 \x01(\x03\x12\x11\n\tlast_uuid\x18\x04 \x01(\t\"\x90\x02\n\x08LimitUse\x12\r\n\x05limit\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0e\n\x06\x61mount\x18\x03 \x01(\x03\x12\x10\n\x08reserved\x18\x04 \x01(\x03\x12\r\n\x05spent\x18\x05 \x01(\x03\x12\x0f\n\x07waiting\x18\x06 \x01(\x03\x12\x14\n\x0cpaused_until\x18\x07 \x01(\x03\x12\x14\n\x0cpause_reason\x18\x08 \x01(\t\x12\x11\n\tnext_back\x18\t \x01(\x03\x12\x12\n\nfirst_uuid\x18\n \x01(\t\x12\x13\n\x0b\x66irst_needs\x18\x0b \x01(\x03\x12\r\n\x05queue\x18\x0c \x01(\t\x12\x16\n\x0eoversized_uuid\x18\r \x01(\t\x12\x17\n\x0foversized_needs\x18\x0e \x01(\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n#corndogs_client/_proto/limits.proto\x12\x18\x63orndogs_client.v1alpha1\"\xd4\x03\n\x05Limit\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06queues\x18\x02 \x03(\t\x12\n\n\x02\x62y\x18\x03 \x03(\t\x12\x0c\n\x04unit\x18\x04 \x01(\t\x12\x13\n\x06\x61mount\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x0b\n\x03per\x18\x06 \x01(\x03\x12=\n\x07\x61mounts\x18\x07 \x03(\x0b\x32,.corndogs_client.v1alpha1.Limit.AmountsEntry\x12\x13\n\x06smooth\x18\x08 \x01(\x08H\x01\x88\x01\x01\x12\x1b\n\x0e\x63ount_from_end\x18\t \x01(\x08H\x02\x88\x01\x01\x12\x39\n\x05tiers\x18\n \x03(\x0b\x32*.corndogs_client.v1alpha1.Limit.TiersEntry\x12\x16\n\x0eunlimited_keys\x18\x0b \x03(\t\x12\x17\n\x0funlimited_tiers\x18\x0c \x03(\t\x12\r\n\x05stage\x18\r \x01(\t\x1a.\n\x0c\x41mountsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\x1a,\n\nTiersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\x42\t\n\x07_amountB\t\n\x07_smoothB\x11\n\x0f_count_from_end\"Q\n\x0fSetLimitRequest\x12.\n\x05limit\x18\x01 \x01(\x0b\x32\x1f.corndogs_client.v1alpha1.Limit\x12\x0e\n\x06remove\x18\x02 \x01(\x08\"M\n\x10GetLimitsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08max_keys\x18\x02 \x01(\x05\x12\x0c\n\x04\x66ind\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\t\"c\n\x11PauseLimitRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x11\n\tpause_for\x18\x03 \x01(\x03\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x10\n\x08\x61ll_keys\x18\x05 \x01(\x08\"\xde\x01\n\x11GetLimitsResponse\x12/\n\x06limits\x18\x01 \x03(\x0b\x32\x1f.corndogs_client.v1alpha1.Limit\x12\x30\n\x04uses\x18\x02 \x03(\x0b\x32\".corndogs_client.v1alpha1.LimitUse\x12\x11\n\tpreparing\x18\x03 \x03(\t\x12<\n\tuncounted\x18\x04 \x03(\x0b\x32).corndogs_client.v1alpha1.UncountedClaims\x12\x15\n\ris_name_taken\x18\x05 \x01(\x08\"^\n\x0fUncountedClaims\x12\r\n\x05limit\x18\x01 \x01(\t\x12\x13\n\x0bmissing_key\x18\x02 \x01(\x03\x12\x14\n\x0cmissing_cost\x18\x03 \x01(\x03\x12\x11\n\tlast_uuid\x18\x04 \x01(\t\"\x90\x02\n\x08LimitUse\x12\r\n\x05limit\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0e\n\x06\x61mount\x18\x03 \x01(\x03\x12\x10\n\x08reserved\x18\x04 \x01(\x03\x12\r\n\x05spent\x18\x05 \x01(\x03\x12\x0f\n\x07waiting\x18\x06 \x01(\x03\x12\x14\n\x0cpaused_until\x18\x07 \x01(\x03\x12\x14\n\x0cpause_reason\x18\x08 \x01(\t\x12\x11\n\tnext_back\x18\t \x01(\x03\x12\x12\n\nfirst_uuid\x18\n \x01(\t\x12\x13\n\x0b\x66irst_needs\x18\x0b \x01(\x03\x12\r\n\x05queue\x18\x0c \x01(\t\x12\x16\n\x0eoversized_uuid\x18\r \x01(\t\x12\x17\n\x0foversized_needs\x18\x0e \x01(\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -27,21 +27,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LIMIT_TIERSENTRY']._loaded_options = None
   _globals['_LIMIT_TIERSENTRY']._serialized_options = b'8\001'
   _globals['_LIMIT']._serialized_start=66
-  _globals['_LIMIT']._serialized_end=519
-  _globals['_LIMIT_AMOUNTSENTRY']._serialized_start=386
-  _globals['_LIMIT_AMOUNTSENTRY']._serialized_end=432
-  _globals['_LIMIT_TIERSENTRY']._serialized_start=434
-  _globals['_LIMIT_TIERSENTRY']._serialized_end=478
-  _globals['_SETLIMITREQUEST']._serialized_start=521
-  _globals['_SETLIMITREQUEST']._serialized_end=602
-  _globals['_GETLIMITSREQUEST']._serialized_start=604
-  _globals['_GETLIMITSREQUEST']._serialized_end=681
-  _globals['_PAUSELIMITREQUEST']._serialized_start=683
-  _globals['_PAUSELIMITREQUEST']._serialized_end=782
-  _globals['_GETLIMITSRESPONSE']._serialized_start=785
-  _globals['_GETLIMITSRESPONSE']._serialized_end=1007
-  _globals['_UNCOUNTEDCLAIMS']._serialized_start=1009
-  _globals['_UNCOUNTEDCLAIMS']._serialized_end=1103
-  _globals['_LIMITUSE']._serialized_start=1106
-  _globals['_LIMITUSE']._serialized_end=1378
+  _globals['_LIMIT']._serialized_end=534
+  _globals['_LIMIT_AMOUNTSENTRY']._serialized_start=401
+  _globals['_LIMIT_AMOUNTSENTRY']._serialized_end=447
+  _globals['_LIMIT_TIERSENTRY']._serialized_start=449
+  _globals['_LIMIT_TIERSENTRY']._serialized_end=493
+  _globals['_SETLIMITREQUEST']._serialized_start=536
+  _globals['_SETLIMITREQUEST']._serialized_end=617
+  _globals['_GETLIMITSREQUEST']._serialized_start=619
+  _globals['_GETLIMITSREQUEST']._serialized_end=696
+  _globals['_PAUSELIMITREQUEST']._serialized_start=698
+  _globals['_PAUSELIMITREQUEST']._serialized_end=797
+  _globals['_GETLIMITSRESPONSE']._serialized_start=800
+  _globals['_GETLIMITSRESPONSE']._serialized_end=1022
+  _globals['_UNCOUNTEDCLAIMS']._serialized_start=1024
+  _globals['_UNCOUNTEDCLAIMS']._serialized_end=1118
+  _globals['_LIMITUSE']._serialized_start=1121
+  _globals['_LIMITUSE']._serialized_end=1393
 # @@protoc_insertion_point(module_scope)

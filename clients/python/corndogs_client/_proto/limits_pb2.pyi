@@ -6,7 +6,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class Limit(_message.Message):
-    __slots__ = ("name", "queues", "by", "unit", "amount", "per", "amounts", "smooth", "count_from_end", "tiers", "unlimited_keys", "unlimited_tiers")
+    __slots__ = ("name", "queues", "by", "unit", "amount", "per", "amounts", "smooth", "count_from_end", "tiers", "unlimited_keys", "unlimited_tiers", "stage")
     class AmountsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -33,6 +33,7 @@ class Limit(_message.Message):
     TIERS_FIELD_NUMBER: _ClassVar[int]
     UNLIMITED_KEYS_FIELD_NUMBER: _ClassVar[int]
     UNLIMITED_TIERS_FIELD_NUMBER: _ClassVar[int]
+    STAGE_FIELD_NUMBER: _ClassVar[int]
     name: str
     queues: _containers.RepeatedScalarFieldContainer[str]
     by: _containers.RepeatedScalarFieldContainer[str]
@@ -45,7 +46,8 @@ class Limit(_message.Message):
     tiers: _containers.ScalarMap[str, int]
     unlimited_keys: _containers.RepeatedScalarFieldContainer[str]
     unlimited_tiers: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., by: _Optional[_Iterable[str]] = ..., unit: _Optional[str] = ..., amount: _Optional[int] = ..., per: _Optional[int] = ..., amounts: _Optional[_Mapping[str, int]] = ..., smooth: bool = ..., count_from_end: bool = ..., tiers: _Optional[_Mapping[str, int]] = ..., unlimited_keys: _Optional[_Iterable[str]] = ..., unlimited_tiers: _Optional[_Iterable[str]] = ...) -> None: ...
+    stage: str
+    def __init__(self, name: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., by: _Optional[_Iterable[str]] = ..., unit: _Optional[str] = ..., amount: _Optional[int] = ..., per: _Optional[int] = ..., amounts: _Optional[_Mapping[str, int]] = ..., smooth: bool = ..., count_from_end: bool = ..., tiers: _Optional[_Mapping[str, int]] = ..., unlimited_keys: _Optional[_Iterable[str]] = ..., unlimited_tiers: _Optional[_Iterable[str]] = ..., stage: _Optional[str] = ...) -> None: ...
 
 class SetLimitRequest(_message.Message):
     __slots__ = ("limit", "remove")

@@ -26,7 +26,7 @@ class RateLimit(_message.Message):
     def __init__(self, amount: _Optional[int] = ..., per: _Optional[int] = ...) -> None: ...
 
 class QueueSettings(_message.Message):
-    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "paused_until", "pause_reason", "max_waiting_per_group", "rate_limit", "payload_retention", "max_bytes", "dead_retention", "paused_functions", "due_order", "acceptable_wait", "time_limit", "paused_states")
+    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "paused_until", "pause_reason", "max_waiting_per_group", "rate_limit", "payload_retention", "max_bytes", "dead_retention", "paused_functions", "due_order", "acceptable_wait", "time_limit", "paused_states", "stages")
     class WeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -62,6 +62,7 @@ class QueueSettings(_message.Message):
     ACCEPTABLE_WAIT_FIELD_NUMBER: _ClassVar[int]
     TIME_LIMIT_FIELD_NUMBER: _ClassVar[int]
     PAUSED_STATES_FIELD_NUMBER: _ClassVar[int]
+    STAGES_FIELD_NUMBER: _ClassVar[int]
     queue: str
     paused: bool
     max_in_flight: int
@@ -90,7 +91,62 @@ class QueueSettings(_message.Message):
     acceptable_wait: int
     time_limit: int
     paused_states: _containers.RepeatedCompositeFieldContainer[PausedState]
-    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., paused_until: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ..., max_bytes: _Optional[int] = ..., dead_retention: _Optional[int] = ..., paused_functions: _Optional[_Iterable[_Union[PausedFunction, _Mapping]]] = ..., due_order: bool = ..., acceptable_wait: _Optional[int] = ..., time_limit: _Optional[int] = ..., paused_states: _Optional[_Iterable[_Union[PausedState, _Mapping]]] = ...) -> None: ...
+    stages: _containers.RepeatedCompositeFieldContainer[StageSettings]
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., paused_until: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ..., max_bytes: _Optional[int] = ..., dead_retention: _Optional[int] = ..., paused_functions: _Optional[_Iterable[_Union[PausedFunction, _Mapping]]] = ..., due_order: bool = ..., acceptable_wait: _Optional[int] = ..., time_limit: _Optional[int] = ..., paused_states: _Optional[_Iterable[_Union[PausedState, _Mapping]]] = ..., stages: _Optional[_Iterable[_Union[StageSettings, _Mapping]]] = ...) -> None: ...
+
+class StageSettings(_message.Message):
+    __slots__ = ("stage", "max_attempts", "retry_backoff", "claim_timeout", "time_limit", "max_in_flight", "rate_limit", "acceptable_wait", "max_wait", "after_max_wait", "releases_key")
+    STAGE_FIELD_NUMBER: _ClassVar[int]
+    MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    RETRY_BACKOFF_FIELD_NUMBER: _ClassVar[int]
+    CLAIM_TIMEOUT_FIELD_NUMBER: _ClassVar[int]
+    TIME_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    MAX_IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
+    RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTABLE_WAIT_FIELD_NUMBER: _ClassVar[int]
+    MAX_WAIT_FIELD_NUMBER: _ClassVar[int]
+    AFTER_MAX_WAIT_FIELD_NUMBER: _ClassVar[int]
+    RELEASES_KEY_FIELD_NUMBER: _ClassVar[int]
+    stage: str
+    max_attempts: int
+    retry_backoff: RetryBackoff
+    claim_timeout: int
+    time_limit: int
+    max_in_flight: int
+    rate_limit: RateLimit
+    acceptable_wait: int
+    max_wait: int
+    after_max_wait: str
+    releases_key: bool
+    def __init__(self, stage: _Optional[str] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., claim_timeout: _Optional[int] = ..., time_limit: _Optional[int] = ..., max_in_flight: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., acceptable_wait: _Optional[int] = ..., max_wait: _Optional[int] = ..., after_max_wait: _Optional[str] = ..., releases_key: bool = ...) -> None: ...
+
+class SetStage(_message.Message):
+    __slots__ = ("stage", "max_attempts", "retry_backoff", "claim_timeout", "time_limit", "max_in_flight", "rate_limit", "acceptable_wait", "max_wait", "after_max_wait", "releases_key", "clear")
+    STAGE_FIELD_NUMBER: _ClassVar[int]
+    MAX_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    RETRY_BACKOFF_FIELD_NUMBER: _ClassVar[int]
+    CLAIM_TIMEOUT_FIELD_NUMBER: _ClassVar[int]
+    TIME_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    MAX_IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
+    RATE_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTABLE_WAIT_FIELD_NUMBER: _ClassVar[int]
+    MAX_WAIT_FIELD_NUMBER: _ClassVar[int]
+    AFTER_MAX_WAIT_FIELD_NUMBER: _ClassVar[int]
+    RELEASES_KEY_FIELD_NUMBER: _ClassVar[int]
+    CLEAR_FIELD_NUMBER: _ClassVar[int]
+    stage: str
+    max_attempts: int
+    retry_backoff: RetryBackoff
+    claim_timeout: int
+    time_limit: int
+    max_in_flight: int
+    rate_limit: RateLimit
+    acceptable_wait: int
+    max_wait: int
+    after_max_wait: str
+    releases_key: bool
+    clear: bool
+    def __init__(self, stage: _Optional[str] = ..., max_attempts: _Optional[int] = ..., retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., claim_timeout: _Optional[int] = ..., time_limit: _Optional[int] = ..., max_in_flight: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., acceptable_wait: _Optional[int] = ..., max_wait: _Optional[int] = ..., after_max_wait: _Optional[str] = ..., releases_key: bool = ..., clear: bool = ...) -> None: ...
 
 class PausedState(_message.Message):
     __slots__ = ("state", "since", "paused_until", "reason")
@@ -141,7 +197,7 @@ class PauseFunction(_message.Message):
     def __init__(self, function: _Optional[str] = ..., paused: bool = ..., pause_for: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class SetQueueRequest(_message.Message):
-    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "pause_for", "pause_reason", "max_waiting_per_group", "rate_limit", "payload_retention", "max_bytes", "dead_retention", "pause_function", "due_order", "acceptable_wait", "time_limit", "pause_state")
+    __slots__ = ("queue", "paused", "max_in_flight", "group_by", "max_in_flight_per_group", "max_claims_per_s", "max_waiting", "default_timeout", "default_claim_timeout", "retention", "default_max_attempts", "default_retry_backoff", "fair", "weights", "order_by", "dead_stops_order", "pause_for", "pause_reason", "max_waiting_per_group", "rate_limit", "payload_retention", "max_bytes", "dead_retention", "pause_function", "due_order", "acceptable_wait", "time_limit", "pause_state", "stage")
     class WeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -177,6 +233,7 @@ class SetQueueRequest(_message.Message):
     ACCEPTABLE_WAIT_FIELD_NUMBER: _ClassVar[int]
     TIME_LIMIT_FIELD_NUMBER: _ClassVar[int]
     PAUSE_STATE_FIELD_NUMBER: _ClassVar[int]
+    STAGE_FIELD_NUMBER: _ClassVar[int]
     queue: str
     paused: bool
     max_in_flight: int
@@ -205,7 +262,8 @@ class SetQueueRequest(_message.Message):
     acceptable_wait: int
     time_limit: int
     pause_state: PauseState
-    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., pause_for: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ..., max_bytes: _Optional[int] = ..., dead_retention: _Optional[int] = ..., pause_function: _Optional[_Union[PauseFunction, _Mapping]] = ..., due_order: bool = ..., acceptable_wait: _Optional[int] = ..., time_limit: _Optional[int] = ..., pause_state: _Optional[_Union[PauseState, _Mapping]] = ...) -> None: ...
+    stage: SetStage
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., max_in_flight: _Optional[int] = ..., group_by: _Optional[str] = ..., max_in_flight_per_group: _Optional[int] = ..., max_claims_per_s: _Optional[int] = ..., max_waiting: _Optional[int] = ..., default_timeout: _Optional[int] = ..., default_claim_timeout: _Optional[int] = ..., retention: _Optional[int] = ..., default_max_attempts: _Optional[int] = ..., default_retry_backoff: _Optional[_Union[RetryBackoff, _Mapping]] = ..., fair: bool = ..., weights: _Optional[_Mapping[str, int]] = ..., order_by: _Optional[_Iterable[str]] = ..., dead_stops_order: bool = ..., pause_for: _Optional[int] = ..., pause_reason: _Optional[str] = ..., max_waiting_per_group: _Optional[int] = ..., rate_limit: _Optional[_Union[RateLimit, _Mapping]] = ..., payload_retention: _Optional[int] = ..., max_bytes: _Optional[int] = ..., dead_retention: _Optional[int] = ..., pause_function: _Optional[_Union[PauseFunction, _Mapping]] = ..., due_order: bool = ..., acceptable_wait: _Optional[int] = ..., time_limit: _Optional[int] = ..., pause_state: _Optional[_Union[PauseState, _Mapping]] = ..., stage: _Optional[_Union[SetStage, _Mapping]] = ...) -> None: ...
 
 class SetQueueResponse(_message.Message):
     __slots__ = ("settings", "retries")

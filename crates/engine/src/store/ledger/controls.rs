@@ -8,7 +8,7 @@ use prost::Message;
 use super::documents::Documents;
 use super::holds::Holds;
 use super::keyed_limits::{Limit, LimitChange, Limits};
-use crate::proto::durable::{Hold, Pace, PartialPause, QueueSettings};
+use crate::proto::durable::{Hold, Pace, PartialPause, QueueSettings, StageSettings};
 use crate::store::error::{Result, StoreError};
 use crate::store::reserved::{HOLDS, LIMITS, PACES, SETTINGS};
 use crate::store::rows::{DocumentKey, Name, Task, group_key};
@@ -113,6 +113,11 @@ impl Controls {
             true => None,
             false => self.queues.get(queue),
         }
+    }
+
+    /// The settings of one stage of a queue; `None` if it has none of its own.
+    pub fn stage(&self, queue: &str, stage: &str) -> Option<&StageSettings> {
+        self.get(queue)?.settings.stages.get(stage)
     }
 
     /// The maximum number of in-flight tasks per group of a queue; `u64::MAX` if there is no limit.
