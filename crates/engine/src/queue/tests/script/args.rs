@@ -95,6 +95,33 @@ pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
     })
 }
 
+/// Only given settings change: `stage paid queue=q max_attempts=3 rate_limit="5/1" clear=yes`.
+pub fn read_stage(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
+    let stage = durable::SetStage {
+        stage: args.next_pos().ok_or("no stage")?.into(),
+        max_attempts: take_number(args, "max_attempts")?,
+        backoff: args.take_key("backoff").map(read_backoff).transpose()?,
+        claim_timeout_s: take_number(args, "claim_timeout")?,
+        time_limit_s: take_number(args, "time_limit")?,
+        max_in_flight: args.take_key("max_in_flight").map(str::parse).transpose()?,
+        rate_limit: args.take_key("rate_limit").map(read_rate).transpose()?,
+        acceptable_wait_s: take_number(args, "acceptable_wait")?,
+        max_wait_s: take_number(args, "max_wait")?,
+        after_max_wait: args.take_key("after_max_wait").map(Into::into),
+        releases_key: yes_or_no(args.take_key("releases_key")),
+        clear: args.take_key("clear") == Some("yes"),
+    };
+    Ok(durable::SetQueue {
+        queue: args.take_key("queue").unwrap_or("default").into(),
+        stage: Some(stage),
+        ..durable::SetQueue::default()
+    })
+}
+
+fn take_number(args: &mut ArgumentConsumer, key: &str) -> Result<Option<i64>> {
+    Ok(args.take_key(key).map(str::parse).transpose()?)
+}
+
 fn read_function_pause(args: &mut ArgumentConsumer) -> Result<Option<durable::PauseFunction>> {
     let paused = args.take_key("pause_function");
     let Some(function) = paused.or(args.take_key("resume_function")) else {

@@ -675,6 +675,7 @@ impl Script {
                 uuids: read_uuids(args)?,
             }),
             "set" => Kind::SetQueue(read_settings(args)?),
+            "stage" => Kind::SetQueue(args::read_stage(args)?),
             "regroup" => Kind::Regroup(durable::Regroup {
                 queue: args.take_key("queue").unwrap_or("default").into(),
                 limit: read_number(args, "limit")?.try_into()?,

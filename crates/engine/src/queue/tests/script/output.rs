@@ -372,10 +372,38 @@ pub fn print_settings(settings: &durable::QueueSettings) -> Result<String> {
     if let Some(backoff) = settings.default_backoff {
         write!(out, " backoff={}", print_backoff(&Backoff::from(backoff)))?;
     }
+    for (name, stage) in &settings.stages {
+        out.push_str(&print_stage(name, stage)?);
+    }
     if settings.regrouping.is_some() {
         out.push_str(" regrouping");
     }
     Ok(out)
+}
+
+/// As in ` stage:paid=(max_attempts=3 releases_key)`. The query `limits` shows a stage's concurrency and rate.
+fn print_stage(name: &str, stage: &durable::StageSettings) -> Result<String> {
+    let mut out = String::new();
+    let numbers = [
+        ("max_attempts", stage.max_attempts),
+        ("claim_timeout", stage.claim_timeout_s),
+        ("time_limit", stage.time_limit_s),
+        ("acceptable_wait", stage.acceptable_wait_s),
+        ("max_wait", stage.max_wait_s),
+    ];
+    for (key, number) in numbers.iter().filter(|it| it.1 != 0) {
+        write!(out, " {key}={number}")?;
+    }
+    if !stage.after_max_wait.is_empty() {
+        write!(out, " after_max_wait={}", stage.after_max_wait)?;
+    }
+    if let Some(backoff) = stage.backoff {
+        write!(out, " backoff={}", print_backoff(&Backoff::from(backoff)))?;
+    }
+    if stage.releases_key {
+        out.push_str(" releases_key");
+    }
+    Ok(format!(" stage:{name}=({})", out.trim_start()))
 }
 
 pub fn print_rejection(refusal: &Rejection) -> String {
