@@ -10,6 +10,7 @@ use tonic::Status;
 use super::format::MessageFormat;
 use super::generated_json;
 use crate::api::wire::bulk_requests;
+use crate::api::wire::encoding_backlog::ENCODING_BACKLOG;
 use crate::api::wire::json::{deserialize_message, is_valid_apart_from_unknown_fields};
 use crate::api::wire::reason::Reason;
 use crate::api::wire::request_limits::RequestLimits;
@@ -70,6 +71,7 @@ impl Codec {
             }
             MessageFormat::Json => {
                 let method = self.method.clone();
+                let _queued = ENCODING_BACKLOG.add(message.len());
                 let written = JSON_THREAD.run(move || to_json(&method, &message)).await;
                 written.map_err(|error| Status::unavailable(error.to_string()))?
             }

@@ -21,6 +21,7 @@ use crate::access::Caller;
 use crate::api::convert::response_budget::ResponseBudget;
 use crate::api::convert::validate::CheckResult;
 use crate::api::wire::deadline::{max_wait, parse_deadline, with_deadline};
+use crate::api::wire::encoding_backlog::ENCODING_BACKLOG;
 use crate::api::wire::status;
 use crate::clock;
 use crate::node::WaitTime;
@@ -224,7 +225,8 @@ impl CallRunner {
         let origin = CallOrigin::new(metadata, &extensions);
         let work = pin!(async {
             let pass = self.authorize(&origin, &request).await?;
-            work(request, pass.caller().clone()).await
+            let read = pin!(work(request, pass.caller().clone()));
+            ENCODING_BACKLOG.pace(read).await
         });
         self.run(&origin.metadata, &WaitTime::default(), work).await
     }
@@ -262,9 +264,10 @@ impl CallRunner {
                 longest,
                 waited: waited.clone(),
             };
+            let read = pin!(work(request, patience));
             tokio::select! {
                 biased;
-                answer = work(request, patience) => answer,
+                answer = ENCODING_BACKLOG.pace(read) => answer,
                 status = self.backend.permits.wait_for_revocation(&origin, &asked), if !longest.is_zero() => Err(status),
             }
         });

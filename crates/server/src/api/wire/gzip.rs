@@ -9,6 +9,7 @@ use flate2::write::GzEncoder;
 use tonic::Status;
 use tonic::codegen::http::{HeaderMap, HeaderName};
 
+use super::encoding_backlog::ENCODING_BACKLOG;
 use crate::blocking::SerialWorker;
 
 /// The supported encodings, as a header value.
@@ -119,7 +120,10 @@ pub async fn compress(message: &Bytes) -> Option<Bytes> {
         packed.finish()
     };
     let packed = match message.len() > OFFLOAD_RESPONSE_BYTES {
-        true => GZIP_THREAD.run(pack).await.and_then(|packed| packed),
+        true => {
+            let _queued = ENCODING_BACKLOG.add(message.len());
+            GZIP_THREAD.run(pack).await.and_then(|packed| packed)
+        }
         false => pack(),
     };
     // A message that cannot be compressed is sent uncompressed.

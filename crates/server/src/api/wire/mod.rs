@@ -2,6 +2,7 @@
 
 pub mod bulk_requests;
 pub(super) mod deadline;
+pub(super) mod encoding_backlog;
 pub mod entry_counts;
 pub(crate) mod gzip;
 pub mod json;
