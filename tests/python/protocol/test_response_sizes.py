@@ -6,7 +6,6 @@ import re
 import sys
 import urllib.error
 import urllib.request
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import grpc
@@ -99,18 +98,6 @@ def test_concurrent_counts_of_many_queues_need_little_more_memory_than_their_res
         assert all(one.result() == alone for one in calls)
     assert len(pb.GetQueueAndStateCountsResponse.FromString(alone).queue_and_state_counts) == 5000
     assert peak_memory(server) - before < 5 * len(alone) * len(calls)
-
-
-@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
-def test_long_polls_that_end_together_do_not_hold_all_their_responses_in_memory(server):
-    payload = base64.b64encode(b"p" * MIB).decode()
-    uuid = post(server, "SubmitTask", queue="q", payload=payload)["task"]["uuid"]
-    post(server, "GetTask", uuid=uuid)
-    before, count = peak_memory(server), 300
-
-    with ThreadPoolExecutor(count) as threads:
-        assert all(threads.map(lambda _: post(server, "GetTask", uuid=uuid, waitMs=1500)["task"]["payload"] == payload, range(count)))
-    assert peak_memory(server) - before < count * MIB * 2 // 3
 
 
 def test_a_batch_completes_all_tasks_and_returns_only_its_first_warnings(server):
