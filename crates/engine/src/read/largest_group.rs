@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use super::intended_waits::IntendedWaits;
+use super::lane_heads::SAMPLED_STATES;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::store::rows::{DEAD, Direction, Task, TaskList, is_custom_state};
 use crate::store::{StoreError, View};
@@ -18,10 +19,15 @@ const MIN_SAMPLE_SIZE: usize = 20;
 const MIN_SHARE_PERCENT: usize = 80;
 
 /// Returns the metadata key and value that most, but not all, of a queue's live tasks have. Resting tasks don't count.
+/// A queue with many states is not sampled, because a page of its list reads every state.
 ///
 /// # Errors
 /// If the view can't be read.
 pub fn find(view: &dyn View, queue: &str) -> Result<Option<(String, String)>, StoreError> {
+    let counts = view.counts().queue(queue);
+    if counts.is_some_and(|counts| counts.states.len() > SAMPLED_STATES) {
+        return Ok(None);
+    }
     let mut sample: BTreeSet<Uuid> = BTreeSet::new();
     for direction in [Direction::Forward, Direction::Backward] {
         let page = view.list_page(TaskList::Queue { queue }, None, direction, SAMPLE_SIZE)?;

@@ -30,17 +30,21 @@ const MAX_ATTEMPTS: usize = 20;
 
 const SCRAPE: &str = "/metrics";
 /// A method, its request, and a part of its response which shows that it has read the data.
+///
+/// Only the first few late queues by name are examined in depth, and all become late after a minute. `keys` and
+/// `many-states` sort before the others, so that the same steps are measured however long the test takes.
 #[rustfmt::skip]
-const READS: [(&str, &str, &str); 14] = [
-    (SCRAPE, "", r#"corndogs_queue_waiting_seconds{queue="states"}"#),
+const READS: [(&str, &str, &str); 15] = [
+    (SCRAPE, "", r#"corndogs_queue_waiting_seconds{queue="many-states"}"#),
     ("GetOverview", "{}", r#""mayBeOlder":true"#),
-    ("GetOverview", r#"{"withIncidents": true}"#, r#""mayBeOlder":true"#),
+    ("GetOverview", r#"{"withIncidents": true}"#, r#""queues":["many-states"]"#),
     ("GetOverview", r#"{"search": "queue-1000"}"#, "queue-1000"),
-    ("GetPipeline", r#"{"queue": "states"}"#, "awaiting-"),
+    ("GetPipeline", r#"{"queue": "many-states"}"#, "awaiting-"),
     ("ListRuns", "{}", "run-"),
-    ("GetQueueFigures", "{}", "queue-0"),
-    ("GetQueueFigures", r#"{"afterQueue": "states", "afterState": "awaiting-998"}"#, "awaiting-999"),
-    ("GetHistory", r#"{"queue": "states"}"#, "steps"),
+    ("GetQueueFigures", "{}", "awaiting-0"),
+    ("GetQueueFigures", r#"{"afterQueue": "queue-0"}"#, "queue-1"),
+    ("GetQueueFigures", r#"{"afterQueue": "many-states", "afterState": "awaiting-998"}"#, "awaiting-999"),
+    ("GetHistory", r#"{"queue": "many-states"}"#, "steps"),
     ("GetWorkers", "{}", "windowEnd"),
     ("GetFunctions", "{}", "windowEnd"),
     ("GetLimits", r#"{"name": "all", "maxKeys": 20}"#, "queue-0"),
@@ -114,7 +118,7 @@ impl Server {
     async fn fill(&self, numbers: Range<usize>) {
         let tasks = numbers.flat_map(|number| {
             [
-                json!({"queue": "states", "currentState": format!("awaiting-{number}")}),
+                json!({"queue": "many-states", "currentState": format!("awaiting-{number}")}),
                 json!({"queue": format!("queue-{number}"), "run": format!("run-{number}")}),
                 json!({"queue": "keys", "metadata": {"key": format!("key-{number}")}}),
             ]
@@ -176,8 +180,9 @@ async fn longest_hold_of_a_read_does_not_grow_with_states_queues_keys_or_runs() 
     let directory = tempfile::tempdir().unwrap();
     let server = Server::start(directory.path()).await;
     for (method, body) in [
-        ("SetQueue", r#"{"queue": "states", "acceptableWait": 1}"#),
+        ("SetQueue", r#"{"queue": "many-states", "acceptableWait": 1}"#),
         ("SetQueue", r#"{"queue": "keys", "acceptableWait": 1}"#),
+        ("SetQueue", r#"{"queue": "queue-0", "acceptableWait": 1}"#),
         ("SetLimit", r#"{"limit": {"name": "all", "amount": 5}}"#),
         (
             "SetLimit",
@@ -188,8 +193,11 @@ async fn longest_hold_of_a_read_does_not_grow_with_states_queues_keys_or_runs() 
     }
     server.fill(0..SMALL).await;
     // Explaining a late queue is the most expensive part of the overview.
-    let keys = r#"{"queue": "keys"}"#;
-    wait_until(async || server.call("GetOverview", keys).await.contains("unclaimed")).await;
+    for queue in ["keys", "many-states", "queue-0"] {
+        let request = json!({ "queue": queue }).to_string();
+        let overview = async || server.call("GetOverview", &request).await;
+        wait_until(async || overview().await.contains("unclaimed")).await;
+    }
     let mut before = Vec::new();
     for read in READS {
         before.push(server.longest_hold(read, 3, MIN_COMPARED).await);
