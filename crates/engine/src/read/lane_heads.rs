@@ -55,7 +55,7 @@ pub fn has_unexamined_states(counts: &QueueCounts) -> bool {
 /// Visits the first task of each priority in a lane, highest priority first.
 ///
 /// `next` returns the lane's first task, or the next task after a position. Each task after the first decrements
-/// `looks`. Returns false if the search stopped because `looks` reached 0, or the payloads are too large.
+/// `looks`. Returns false if a further priority found `looks` at 0, or the payloads are too large.
 pub(super) fn for_each_priority_head(
     next: impl Fn(Option<ClaimOrder>) -> Result<Option<Arc<Task>>, StoreError>,
     looks: &mut usize,
@@ -66,16 +66,21 @@ pub(super) fn for_each_priority_head(
     while let Some(task) = found {
         see(&task);
         budget.charge(&task);
-        if *looks == 0 || budget.is_spent() {
+        if budget.is_spent() {
             return Ok(false);
         }
-        *looks -= 1;
         let last = ClaimOrder {
             queued_ns: i64::MAX,
             seq: u64::MAX,
             ..task.claim_order()
         };
         found = next(Some(last))?;
+        if found.is_some() {
+            let Some(left) = looks.checked_sub(1) else {
+                return Ok(false);
+            };
+            *looks = left;
+        }
     }
     Ok(true)
 }

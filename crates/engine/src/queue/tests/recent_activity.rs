@@ -134,17 +134,30 @@ fn coarse_queue_keeps_exact_counts_and_the_waits_of_its_default_and_largest_stat
 fn latency_is_a_lower_bound_once_a_queue_has_unexamined_states() {
     for (states, is_coarse) in [(MAX_STATES, false), (MAX_STATES + 1, true)] {
         let mut store = MemoryStore::new();
-        // Delayed, because many states with claimable tasks also exhaust the search for lower priorities.
-        let delayed = (1..states).map(|number| {
+        let others = (1..states).map(|number| {
             Kind::Submit(Submit {
                 current_state: format!("awaiting-{number}"),
-                not_before_ns: START_NS + MINUTE_NS,
                 ..submit(&format!("task-{number}"))
             })
         });
-        let tasks = delayed.chain([Kind::Submit(submit("waiting"))]);
+        let tasks = others.chain([Kind::Submit(submit("waiting"))]);
         run(&mut store, START_NS, tasks.collect());
         assert_eq!(shown(&store, START_NS + 1).may_be_older, is_coarse);
+    }
+}
+
+#[test]
+fn latency_is_a_lower_bound_beyond_ten_further_priorities() {
+    for (priorities, may_be_older) in [(11, false), (12, true)] {
+        let mut store = MemoryStore::new();
+        let tasks = (0..priorities).map(|priority| {
+            Kind::Submit(Submit {
+                priority,
+                ..submit(&format!("task-{priority}"))
+            })
+        });
+        run(&mut store, START_NS, tasks.collect());
+        assert_eq!(shown(&store, START_NS + 1).may_be_older, may_be_older);
     }
 }
 
