@@ -6,4 +6,5 @@ pub mod limit_access;
 pub mod limit_waits;
 pub mod queue_controls;
 pub mod queue_storage;
+pub mod stage_deadlines;
 pub mod time_limits;

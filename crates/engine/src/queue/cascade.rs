@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::base::document;
 use super::base::payloads::PayloadBudget;
 use super::handlers::holds;
-use super::limits::{consumption, group_review, ordering, paid_costs};
+use super::limits::{consumption, group_review, max_wait, ordering, paid_costs};
 use super::rules::{cancellation, due_order, kept_payloads, unique_keys};
 use super::schedule_outcomes;
 use super::steps::{children, discard, handover, recovery};
@@ -145,6 +145,8 @@ struct Cascade {
     lane_moves: VecDeque<ordering::LaneMove>,
     /// Tasks that have become due, and move to the end of their queues.
     due: VecDeque<Uuid>,
+    /// Tasks that have begun a wait, and need or lose the deadline of a `max_wait`.
+    waits: Vec<Uuid>,
     /// Resumed tasks whose estimated costs must be refunded.
     refunds: VecDeque<Uuid>,
     changes: usize,
@@ -179,6 +181,7 @@ impl Cascade {
         self.lane_moves
             .extend(ordering::move_after(&*store, &change));
         self.due.extend(due_order::due_after(&*store, &change));
+        self.waits.extend(max_wait::begun_by(&*store, &change));
         self.refunds.extend(paid_costs::resumed_by(&change));
         self.runs.add(&change);
         let forgotten = links::unlink_parts(&*store, &change)?;
@@ -267,6 +270,9 @@ impl Cascade {
                 // Last, because the key's new holder may have been submitted to a canceled run.
                 handover::pass_on_from_dead(&*store, dead)?
             } else {
+                for task in self.waits {
+                    max_wait::record_start(store, task)?;
+                }
                 retained_parts::release(store, self.released)?;
                 let remembered = std::mem::take(&mut self.runs).into_changes(&*store)?;
                 return remembered

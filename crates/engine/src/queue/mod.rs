@@ -41,8 +41,9 @@ use crate::store::rows::Position;
 use crate::store::{Change, StoreError, View, ViewMut};
 use crate::version;
 
-/// Applies one log entry. First, delayed tasks that are due become claimable, and tasks that missed their start
-/// deadline expire. Then the commands are applied in order, and each sees the changes of the previous ones.
+/// Applies one log entry. First, delayed tasks that are due become claimable, tasks that missed their start deadline
+/// expire, and those that have reached a `max_wait` move on. Then the commands are applied in order, and each sees the
+/// changes of the previous ones.
 ///
 /// Returns the commands' outcomes, in the same order.
 ///
@@ -88,6 +89,8 @@ pub fn apply_each(
         maintenance::start_deadline::expire_due,
     )?;
     cascade::record_all(store, expired)?;
+    let budget = &mut base::payloads::PayloadBudget::for_step(&*store);
+    maintenance::overdue_waits::move_due(store, None, now, base::step::BACKLOG_LIMIT, budget)?;
     cascade::resume(store)?;
     for (number, command) in commands.enumerate() {
         store.begin_command(number);
@@ -96,7 +99,10 @@ pub fn apply_each(
             true => Outcome::Task(None),
             false => apply_command(store, now, command)?,
         };
-        outcomes.push(outcome);
+        outcomes.push(match store.controls().is_empty() {
+            true => outcome,
+            false => limits::max_wait::refresh_outcome(&*store, outcome)?,
+        });
     }
     store.end_entry(position)?;
     Ok(outcomes)

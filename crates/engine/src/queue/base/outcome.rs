@@ -213,6 +213,26 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// Replaces the live tasks in the outcome of a submit, claim, update, failure or completion.
+    pub(crate) fn map_live_tasks<E>(
+        self,
+        replace: impl Fn(Arc<Task>) -> Result<TaskRow, E>,
+    ) -> Result<Self, E> {
+        let map = |row: TaskRow| match row {
+            TaskRow::Live(task) => replace(task),
+            archived @ TaskRow::Archived(_) => Ok(archived),
+        };
+        Ok(match self {
+            Self::Task(Some(row)) => Self::Task(Some(map(row)?)),
+            Self::Tasks(rows) => Self::Tasks(rows.into_iter().map(map).collect::<Result<_, E>>()?),
+            Self::Completed { task, next_task } => Self::Completed {
+                task,
+                next_task: next_task.map(map).transpose()?,
+            },
+            outcome => outcome,
+        })
+    }
+
     /// The tasks in the outcome of a claim.
     pub fn claimed_tasks(&self) -> &[TaskRow] {
         match self {

@@ -325,6 +325,14 @@ pub enum Rejection {
         /// The record's key.
         key: Name,
     },
+    /// The stages' `after_max_wait` would form a cycle.
+    #[error(
+        "after_max_wait: unclaimed tasks would return to the stage {stage:?} forever; end the chain at `dead` or at a stage without max_wait"
+    )]
+    WaitCycle {
+        /// A stage in the cycle.
+        stage: Name,
+    },
 }
 
 impl Rejection {

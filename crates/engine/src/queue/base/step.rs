@@ -17,7 +17,7 @@ use crate::version;
 const DEFAULT_LIMIT: usize = 1000;
 /// How many due tasks a log entry processes before its commands if the previous entry left a backlog. The entry's calls
 /// wait for this work, so the rest is left to the steps that the leader proposes.
-const BACKLOG_LIMIT: usize = 16;
+pub(crate) const BACKLOG_LIMIT: usize = 16;
 
 /// A command's outcome, and its changes in order.
 pub type Step = (Outcome, Vec<Change>);

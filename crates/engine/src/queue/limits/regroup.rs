@@ -4,6 +4,8 @@
 //! Progress is stored in the queue's settings or in the limit, so any leader can continue the work. Another change to
 //! the settings restarts it from the first task. Tasks that are submitted in the meantime get their new group
 //! immediately.
+//!
+//! The same scan gives waiting tasks their deadlines after a stage's `max_wait` has changed.
 
 use std::sync::Arc;
 
@@ -11,11 +13,12 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::set_queue::settings_change;
-use super::{grouping, set_limit};
+use super::{grouping, max_wait, set_limit};
 use crate::proto::durable::{Regroup, Regrouping};
 use crate::queue::Outcome;
 use crate::queue::base::payloads::PayloadBudget;
 use crate::queue::base::step::{Step, limit_or_default};
+use crate::store::rows::Task;
 use crate::store::{Change, StoreError, View};
 
 pub(crate) fn step(view: &impl View, regroup: Regroup) -> Result<Step, StoreError> {
@@ -27,24 +30,33 @@ pub(crate) fn step(view: &impl View, regroup: Regroup) -> Result<Step, StoreErro
         else {
             return Ok(empty_step());
         };
-        let (tasks, rest, mut changes) =
-            regroup_batch(view, cursor, most, |queue| limit.covers(queue))?;
+        let (tasks, rest, mut changes) = scan_batch(
+            view,
+            cursor,
+            most,
+            |queue| limit.covers(queue),
+            move_to_group,
+        )?;
         let more = rest.is_some();
         changes.push(set_limit::save_regroup_progress(view, limit, rest));
         return Ok((Outcome::Regrouped { tasks, more }, changes));
     }
     let control = view.controls().get(&regroup.queue);
-    let settings = control.map(|control| control.settings.clone());
-    let cursor = settings
-        .as_ref()
-        .and_then(|settings| settings.regrouping.clone());
-    let (Some(mut settings), Some(cursor)) = (settings, cursor) else {
+    let Some(mut settings) = control.map(|control| control.settings.clone()) else {
         return Ok(empty_step());
     };
-    let (tasks, rest, mut changes) =
-        regroup_batch(view, &cursor, most, |queue| *queue == *regroup.queue)?;
-    let more = rest.is_some();
-    settings.regrouping = rest;
+    let is_meant = |queue: &str| *queue == *regroup.queue;
+    let (tasks, mut changes);
+    if let Some(cursor) = settings.regrouping.take() {
+        (tasks, settings.regrouping, changes) =
+            scan_batch(view, &cursor, most, is_meant, move_to_group)?;
+    } else if let Some(cursor) = settings.wait_review.take() {
+        (tasks, settings.wait_review, changes) =
+            scan_batch(view, &cursor, most, is_meant, max_wait::review)?;
+    } else {
+        return Ok(empty_step());
+    }
+    let more = settings.regrouping.is_some() || settings.wait_review.is_some();
     changes.extend(settings_change(view, &regroup.queue, &settings));
     Ok((Outcome::Regrouped { tasks, more }, changes))
 }
@@ -54,13 +66,23 @@ fn empty_step() -> Step {
     (Outcome::Regrouped { tasks, more }, Vec::new())
 }
 
-/// Regroups the next batch of tasks in the selected queues. Returns the number of moved tasks, the cursor for the next
-/// step, and the changes.
-fn regroup_batch(
-    view: &impl View,
+fn move_to_group(view: &impl View, before: Arc<Task>) -> Option<Change> {
+    let after = Arc::new(grouping::reassign_group(view, &before)?);
+    Some(match before.group() == after.group() {
+        false => Change::Replace { before, after },
+        // `Amend` doesn't count as activity of the task's worker.
+        true => Change::Amend { before, after },
+    })
+}
+
+/// Plans the changes for the next batch of tasks in the selected queues. Returns the number of changed tasks, the cursor
+/// for the next step, and the changes.
+fn scan_batch<V: View>(
+    view: &V,
     cursor: &Regrouping,
     most: usize,
     is_meant: impl Fn(&str) -> bool,
+    plan: impl Fn(&V, Arc<Task>) -> Option<Change>,
 ) -> Result<(u64, Option<Regrouping>, Vec<Change>), StoreError> {
     let mut after = Uuid::from_slice(&cursor.after).ok();
     let mut changes = Vec::new();
@@ -77,15 +99,8 @@ fn regroup_batch(
         };
         after = Some(before.uuid);
         budget.charge(&before);
-        if is_meant(&before.queue)
-            && let Some(moved) = grouping::reassign_group(view, &before)
-        {
-            let after = Arc::new(moved);
-            changes.push(match before.group() == after.group() {
-                false => Change::Replace { before, after },
-                // `Amend` doesn't count as activity of the task's worker.
-                true => Change::Amend { before, after },
-            });
+        if is_meant(&before.queue) {
+            changes.extend(plan(view, before));
         }
     }
     let after = after.map(|uuid| Bytes::copy_from_slice(uuid.as_bytes()));

@@ -5,7 +5,8 @@ use corndogs_protocol::queue_settings::SCALARS;
 use prost::Message;
 
 use super::set_limit::check_settings;
-use super::{partial_pauses, pause_limit, rate_limit};
+use super::setting_limits::{self, Plan};
+use super::{max_wait, partial_pauses, pause_limit, set_stage};
 use crate::now::Now;
 use crate::proto::durable::{QueueSettings, Regrouping, SetQueue};
 use crate::queue::base::document;
@@ -15,7 +16,7 @@ use crate::store::controls::MAX_WEIGHTS;
 use crate::store::reserved::{PACES, SETTINGS};
 use crate::store::rows::group_key;
 use crate::store::{Change, StoreError, View};
-use crate::version;
+use crate::version::{self, Gate};
 
 /// The maximum number of queues with settings. All settings are kept in memory.
 const MAX_QUEUES: usize = 10_000;
@@ -30,23 +31,25 @@ pub(crate) fn step(view: &impl View, now: Now, mut set: SetQueue) -> Result<Step
     }
     let queue = set.queue.clone();
     let before = before.cloned().unwrap_or_default();
-    let rate = rate_limit::take_request(view, &before, &mut set);
     let mut after = before.clone();
-    if let Err(rejection) = partial_pauses::apply(now, &mut after, &set) {
+    let applied = partial_pauses::apply(now, &mut after, &set);
+    if let Err(rejection) = applied.and_then(|()| set_stage::apply(view, &mut after, &set)) {
         return Ok(reject(rejection));
     }
+    let mut limits = Plan::new(view, view.header().version);
+    let limits_outcome = limits.apply(&set)?;
+    set.max_claims_per_s = setting_limits::requested_pace(view, &set);
     let after = merge_settings(after, now, set);
-    let after = match check_grouping(view, &queue, &before, after) {
+    let checked = check_grouping(view, &queue, &before, after)
+        .and_then(|after| max_wait::apply_settings(view, &queue, &before, after));
+    let after = match checked {
         Ok(after) => after,
         Err(refusal) => return Ok(reject(refusal)),
     };
-    let mut changes = Vec::new();
-    if let Some(rate) = rate {
-        match rate_limit::step(view, &queue, rate)? {
-            (Outcome::Refused(rejection), _) => return Ok(reject(rejection)),
-            (_, of_limit) => changes = of_limit,
-        }
+    if let Err(rejection) = limits_outcome {
+        return Ok(reject(rejection));
     }
+    let mut changes = limits.into_changes();
     // The rate limiter's state is deleted first, because it can't exist without the settings.
     if after.max_claims_per_s == 0 {
         changes.extend(document_change(view, PACES, &queue, None));
@@ -67,7 +70,11 @@ fn check_grouping(
         && after.max_in_flight_per_group > 0
         && !after.group_by.is_empty()
         && super::grouping::needs_padding(view, queue, 1);
-    if after.group_by != before.group_by || after.order_by != before.order_by || limits_groups {
+    if after.group_by != before.group_by
+        || after.order_by != before.order_by
+        || limits_groups
+        || set_stage::releasing_stages(&after).ne(set_stage::releasing_stages(before))
+    {
         // Starts from the first task, even if the tasks are still being moved after an earlier change.
         let has_tasks = view.counts().queue(queue).is_some();
         after.regrouping = has_tasks.then(Regrouping::default);
@@ -114,20 +121,34 @@ fn check_groups(
     Ok(())
 }
 
-/// Starts regrouping in queues that are grouped by `run`: from this cluster version on, a task's group falls back to
-/// its run if its metadata has no such key.
-pub(crate) fn regroup_by_run(view: &impl View) -> Vec<Change> {
-    let by_run = view.controls().iter().filter(|(queue, control)| {
-        control.settings.group_by == "run" && view.counts().queue(queue).is_some()
-    });
-    let changes = by_run.filter_map(|(queue, control)| {
-        let settings = QueueSettings {
-            regrouping: Some(Regrouping::default()),
-            ..control.settings.clone()
-        };
-        settings_change(view, queue, &settings)
-    });
-    changes.collect()
+/// Returns the changes that convert the settings of queues to a later cluster version.
+pub(crate) fn raise_version(view: &impl View, version: u32) -> Vec<Change> {
+    let adds = |gate: Gate| !view.has(gate) && gate.is_in(version);
+    let (mut limits, mut changes) = (Plan::new(view, version), Vec::new());
+    for (queue, control) in view.controls().iter() {
+        let before = &control.settings;
+        // From this version on, a task's group falls back to its run if its metadata has no such key.
+        let regroups = adds(version::GROUPS_BY_RUN)
+            && before.group_by == "run"
+            && view.counts().queue(queue).is_some();
+        let has_converted_pace = adds(version::ONE_RATE_LIMIT)
+            && before.max_claims_per_s > 0
+            && limits.convert_pace(queue, before.max_claims_per_s);
+        if !regroups && !has_converted_pace {
+            continue;
+        }
+        let mut after = before.clone();
+        if regroups {
+            after.regrouping = Some(Regrouping::default());
+        }
+        if has_converted_pace {
+            after.max_claims_per_s = 0;
+            changes.extend(document_change(view, PACES, queue, None));
+        }
+        changes.extend(settings_change(view, queue, &after));
+    }
+    changes.extend(limits.into_changes());
+    changes
 }
 
 /// Returns the changes that resume queues, functions and states whose pause has expired.

@@ -2,6 +2,7 @@
 
 pub(super) mod delayed;
 pub mod lost_values;
+pub(super) mod overdue_waits;
 pub(super) mod purge_archive;
 pub mod purge_dead;
 pub mod purge_expired;

@@ -4,7 +4,7 @@
 //! The changes for each kind of timer are recorded before the next kind is read, because several timers of one task can
 //! be due.
 
-use super::{delayed, start_deadline, timeout};
+use super::{delayed, overdue_waits, start_deadline, timeout};
 use crate::now::Now;
 use crate::proto::durable::{Ripen, RunTimers};
 use crate::queue::base::payloads::PayloadBudget;
@@ -41,7 +41,7 @@ impl StepProgress {
         cascade::record_within(store, changes, &mut self.cascades)
     }
 
-    /// Ends up to `limit` delays and expires up to `limit` tasks, in one queue or in all.
+    /// Processes up to `limit` each of delays, start deadlines and overdue waits, in one queue or in all.
     fn promote_and_expire(
         &mut self,
         store: &mut impl ViewMut,
@@ -57,7 +57,11 @@ impl StepProgress {
         self.record(
             store,
             start_deadline::expire_due(store, queue, now, limit, budget)?,
-        )
+        )?;
+        let (tasks, more) = overdue_waits::move_due(store, queue, now, limit, budget)?;
+        self.tasks += tasks;
+        self.more |= more;
+        Ok(())
     }
 
     fn into_outcome(self) -> Outcome {

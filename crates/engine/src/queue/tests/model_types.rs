@@ -38,7 +38,7 @@ pub struct Row {
     pub max_attempts: i64,
     pub unique_key: String,
     pub metadata: BTreeMap<String, String>,
-    /// The attempts that failed since its submit or its last requeue.
+    /// The attempts that failed since its submit, its last requeue or its last move.
     pub failures: i64,
     /// The next task that its completion submitted.
     pub next: Option<Uuid>,
@@ -415,6 +415,7 @@ impl From<&Rejection> for ModelResponse {
             | Rejection::LargerThanQueue { .. }
             | Rejection::RecordTotal { .. }
             | Rejection::Requires { .. }
+            | Rejection::WaitCycle { .. }
             | Rejection::NoGroups { .. } => {
                 unreachable!("the model has no limits or steps: {refusal}")
             }

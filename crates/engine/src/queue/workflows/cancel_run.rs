@@ -213,25 +213,13 @@ pub(crate) fn refresh_outcome(view: &impl View, outcome: Outcome) -> Result<Outc
     if !view.has(version::REFRESHED_OUTCOMES) {
         return Ok(outcome);
     }
-    let now = |row: TaskRow| match &row {
-        TaskRow::Live(task)
-            if (!task.extras.run.is_empty() || task.extras.follower.is_some())
-                && view.live(task.uuid)?.is_none() =>
-        {
-            Ok(lookup::find_by_uuid(view, task.uuid)?.unwrap_or(row))
-        }
-        _ => Ok(row),
-    };
-    Ok(match outcome {
-        Outcome::Task(Some(row)) => Outcome::Task(Some(now(row)?)),
-        Outcome::Tasks(rows) => {
-            Outcome::Tasks(rows.into_iter().map(now).collect::<Result<_, _>>()?)
-        }
-        Outcome::Completed { task, next_task } => Outcome::Completed {
-            task,
-            next_task: next_task.map(now).transpose()?,
-        },
-        outcome => outcome,
+    outcome.map_live_tasks(|task| {
+        let may_have_ended = !task.extras.run.is_empty() || task.extras.follower.is_some();
+        let ended = match may_have_ended && view.live(task.uuid)?.is_none() {
+            true => lookup::find_by_uuid(view, task.uuid)?,
+            false => None,
+        };
+        Ok(ended.unwrap_or(TaskRow::Live(task)))
     })
 }
 

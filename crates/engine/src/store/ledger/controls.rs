@@ -125,7 +125,7 @@ impl Controls {
         self.get(queue).map_or(u64::MAX, QueueControl::group_limit)
     }
 
-    /// The queues whose tasks are being moved to other groups.
+    /// The queues whose tasks are being moved to other groups, or are getting the deadlines of a changed `max_wait`.
     pub fn regrouping(&self) -> &BTreeSet<Name> {
         &self.regrouping
     }
@@ -346,7 +346,7 @@ impl Controls {
     fn change_settings(&mut self, queue: &Name, after: Option<QueueSettings>) -> ControlChange {
         let is_regrouping = after
             .as_ref()
-            .is_some_and(|after| after.regrouping.is_some());
+            .is_some_and(|after| after.regrouping.is_some() || after.wait_review.is_some());
         match is_regrouping {
             true => self.regrouping.insert(queue.clone()),
             false => self.regrouping.remove(queue),

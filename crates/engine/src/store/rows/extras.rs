@@ -1,6 +1,7 @@
 //! Fields that few tasks have. They take space in memory and on disk only if they are set.
 
 mod feature_fields;
+mod retry_origins;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -17,6 +18,7 @@ use super::steps::{Cancellation, ParentLink, StepState, StepTotals};
 use crate::now::Now;
 use crate::proto::durable;
 pub use feature_fields::{ChargedCosts, Costs, Declined, IfPartFails, Join, Predecessor, Progress};
+pub use retry_origins::{ProducerPolicy, RetryDefaults};
 
 /// Defines the fields once. A row has a list of the fields that are set, each with its kind. So a new kind of field doesn't
 /// change the bytes and hashes of rows without it.
@@ -77,7 +79,7 @@ rare_fields! {
     Group group: Name;
     /// The delay before a retry after a failed attempt.
     Backoff backoff: Option<Backoff>;
-    /// The attempts that failed or timed out since its submit, or since it was last requeued.
+    /// The attempts that failed or timed out since its submit, its last requeue or its last move.
     Failures failures: i64;
     /// The error of the last attempt that a worker reported as failed.
     LastError last_error: Name;
@@ -185,6 +187,16 @@ rare_fields! {
     WallDeadline has_wall_deadline: bool;
     /// Whether its completion stored a result, which may be deleted before the task is.
     HadResult had_result: bool;
+    /// The parts of its producer's retry policy that yield to the settings of its stage, its queue and its function.
+    RetryDefaults retry_defaults: RetryDefaults;
+    /// Its producer's retry policy, while other values apply.
+    ProducerPolicy producer_policy: Option<Box<ProducerPolicy>>;
+    /// Whether its submit explicitly chose to retry without a delay.
+    NoBackoff has_no_backoff: bool;
+    /// Its last wait in a stage with a `max_wait`. It has no effect unless the task is claimable.
+    StageWait stage_wait: Option<Box<StageWait>>;
+    /// The stage of its last claim, if that stage had limits of its own, which count the attempt.
+    LimitedStage limited_stage: Name;
 }
 
 impl Extras {
@@ -280,6 +292,15 @@ impl<'de> Deserialize<'de> for SharedExtras {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Extras::deserialize(deserializer).map(Self::from)
     }
+}
+
+/// A wait that a stage's `max_wait` limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StageWait {
+    /// When the task became claimable in the stage.
+    pub since: Now,
+    /// The stage's `max_wait`, seconds.
+    pub max_s: i64,
 }
 
 /// The exception behind a failed attempt.

@@ -68,35 +68,45 @@ pub enum Timer {
     Declined,
     /// Like `Expiry`, by the wall time, which includes the downtime of the whole cluster. The earlier of the two applies.
     StartBy,
+    /// The task has waited for its stage's `max_wait`.
+    MaxWait,
 }
 
 impl Timer {
     /// All kinds.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::NotBefore,
         Self::Backoff,
         Self::Timeout,
         Self::Expiry,
         Self::Declined,
         Self::StartBy,
+        Self::MaxWait,
     ];
     /// The timers of delayed tasks.
     pub const DELAYS: [Self; 2] = [Self::NotBefore, Self::Backoff];
     /// The timers that a log entry runs before its commands.
-    pub const BEFORE_COMMANDS: [Self; 4] =
-        [Self::NotBefore, Self::Backoff, Self::Expiry, Self::StartBy];
+    pub const BEFORE_COMMANDS: [Self; 5] = [
+        Self::NotBefore,
+        Self::Backoff,
+        Self::Expiry,
+        Self::StartBy,
+        Self::MaxWait,
+    ];
 
     /// The current time by this timer's clock.
     pub fn now_ns(self, now: Now) -> i64 {
         match self {
             Self::NotBefore | Self::StartBy => now.wall_ns,
-            Self::Backoff | Self::Timeout | Self::Expiry | Self::Declined => now.steady_ns,
+            Self::Backoff | Self::Timeout | Self::Expiry | Self::Declined | Self::MaxWait => {
+                now.steady_ns
+            }
         }
     }
 
     /// The name of its lane in the checkpoint.
     pub fn lane(self) -> &'static Name {
-        static LANES: LazyLock<[Name; 6]> = LazyLock::new(|| {
+        static LANES: LazyLock<[Name; 7]> = LazyLock::new(|| {
             [
                 "not_before",
                 "backoff",
@@ -104,6 +114,7 @@ impl Timer {
                 "expiry",
                 "declined",
                 "start_by",
+                "max_wait",
             ]
             .map(Name::from)
         });
@@ -246,10 +257,26 @@ impl Task {
             .is_some_and(|deadline| deadline.at_ns <= now.wall_ns)
     }
 
+    /// When the task's wait reaches its stage's `max_wait`; `None` if it is not claimable, or has no such deadline.
+    pub fn wait_deadline(&self) -> Option<Now> {
+        let wait = self.extras.stage_wait.as_deref()?;
+        let max_ns = wait.max_s.saturating_mul(1_000_000_000);
+        (self.is_claimable() && !self.is_dead()).then(|| Now {
+            wall_ns: wait.since.wall_ns.saturating_add(max_ns),
+            steady_ns: wait.since.steady_ns.saturating_add(max_ns),
+        })
+    }
+
+    fn wait_timer(&self) -> Option<(Timer, Deadline)> {
+        let (at_ns, seq) = (self.wait_deadline()?.steady_ns, self.seq);
+        Some((Timer::MaxWait, Deadline { at_ns, seq }))
+    }
+
     /// The task's entries in the index of timers.
     pub fn timers(&self) -> [Option<(Timer, Deadline)>; 5] {
         [
-            self.delay_timer(),
+            // A task is either delayed or claimable.
+            self.delay_timer().or_else(|| self.wait_timer()),
             self.deadline().map(|due| (Timer::Timeout, due)),
             self.start_deadline().map(|due| (Timer::Expiry, due)),
             self.declined_place().map(|place| (Timer::Declined, place)),

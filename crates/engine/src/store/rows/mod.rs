@@ -47,8 +47,8 @@ pub use document::DocumentKey;
 pub use expiring::{ExpiringKind, ExpiringRow, Expiry, Footprint};
 pub use expiring_key::{ExpiringKey, VirtualClock};
 pub use extras::{
-    Backoff, Costs, Declined, ErrorDetails, Extras, IfPartFails, Join, Predecessor, Progress,
-    SharedExtras,
+    Backoff, Costs, Declined, ErrorDetails, Extras, IfPartFails, Join, Predecessor, ProducerPolicy,
+    Progress, RetryDefaults, SharedExtras, StageWait,
 };
 pub use handler::{Handler, HandlerStage, LostLeases};
 pub(in crate::store) use hashed_bytes::BlobSource;

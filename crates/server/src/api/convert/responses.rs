@@ -44,7 +44,11 @@ pub fn task_to_proto(row: &TaskRow) -> Result<api::Task, Status> {
 pub fn task_without_payload(row: &TaskRow) -> api::Task {
     let task: &Task = row;
     let expires_at = match row {
-        TaskRow::Live(task) => task.expires_at_ns().unwrap_or(0),
+        TaskRow::Live(task) => {
+            let wait_ns = task.wait_deadline().map(|deadline| deadline.wall_ns);
+            let ends = task.expires_at_ns().into_iter().chain(wait_ns);
+            ends.min().unwrap_or(0)
+        }
         TaskRow::Archived(_) => 0,
     };
     let extras = &task.extras;
@@ -68,6 +72,8 @@ pub fn task_without_payload(row: &TaskRow) -> api::Task {
         claim_timeout: task.claim_timeout_s,
         max_attempts: task.max_attempts,
         retry_backoff: extras.backoff.map(backoff_to_proto),
+        has_default_attempts: task.has_default_attempts(),
+        has_default_backoff: task.has_default_backoff(),
         last_error: copy_name(&extras.last_error),
         keep_result: extras.keeps_result,
         start_by: extras.start_by.map_or(0, |start_by| start_by.wall_ns),

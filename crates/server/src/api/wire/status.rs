@@ -187,6 +187,7 @@ impl GrpcError for Rejection {
             | Rejection::KeysCross { .. }
             | Rejection::OtherKey { .. }
             | Rejection::Requires { .. }
+            | Rejection::WaitCycle { .. }
             | Rejection::NoGroups { .. } => Code::InvalidArgument,
             Rejection::Malformed { .. } => Code::Internal,
         }

@@ -187,8 +187,10 @@ scripts!(
     schedule_pauses,
     schedule_ticks,
     set_clock,
+    stage_deadline,
     stage_moves,
     stage_order,
+    stage_retries,
     stage_signals,
     stage_steps,
     stages,
@@ -545,6 +547,7 @@ impl Script {
                 used: take_pairs(args, "used")?,
                 pause_limits: read_names(args.take_key("pause_limits").unwrap_or_default()),
                 fallback_backoff: args.take_key("backoff").map(read_backoff).transpose()?,
+                default_backoff: args.take_key("default").map(read_backoff).transpose()?,
                 fallback_max_attempts: read_number(args, "max_attempts")?,
                 retry_at_ns: args.take_key("retry_at").map_or(Ok(0), read_time)?,
                 ..Default::default()

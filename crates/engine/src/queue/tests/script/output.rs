@@ -450,6 +450,7 @@ pub fn print_rejection(refusal: &Rejection) -> String {
         | Rejection::KeysCross { .. }
         | Rejection::OtherKey { .. }
         | Rejection::Requires { .. }
+        | Rejection::WaitCycle { .. }
         | Rejection::NoGroups { .. }
         | Rejection::TooManyQueues { .. } => {
             format!("refused: {refusal}")
