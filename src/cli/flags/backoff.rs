@@ -17,8 +17,8 @@ pub struct RetryBackoffFlags {
     /// retries immediately.
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     retry_initial: Option<i64>,
-    /// Maximum delay between attempts: seconds, or a duration; 0 means none, as in a new backoff. Tasks with the
-    /// default attempts of a client library then get its default cap and jitter.
+    /// Maximum delay between attempts: seconds, or a duration; 0 means 1h, or the initial delay if that is
+    /// longer, as in a new backoff.
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     retry_cap: Option<i64>,
     /// Backoff multiplier, as a percentage of the previous delay: 100 keeps the delay fixed, and 200 or 0 doubles it, as

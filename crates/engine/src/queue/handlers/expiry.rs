@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use crate::now::Now;
-use crate::queue::rules::release::{Retry, RetryPolicy, to_released_by, with_error};
+use crate::queue::rules::release::{Retry, to_released_by, with_error};
+use crate::queue::rules::retry_policy::RetryPolicy;
 use crate::queue::rules::unstarted_leases::to_unstarted;
 use crate::store::keyed_limits::NS_PER_S;
 use crate::store::rows::{DEAD, HandlerStage, LEASE_EXPIRED, Task, TransitionKind};

@@ -6,7 +6,7 @@ use crate::proto::durable::{Claim, HandlerReport, HandlerState, Target};
 use crate::queue::base::fencing;
 use crate::queue::base::lookup::{self, Lookup, find_unsuspended};
 use crate::queue::limits::{consumption, queue_limits};
-use crate::queue::rules::release::RetryPolicy;
+use crate::queue::rules::retry_policy;
 use crate::queue::rules::skipped::MAX_WAIT_FOR_STOPPED_NS;
 use crate::queue::rules::time_limit;
 use crate::store::rows::{Extras, Handler, HandlerStage, LostLeases, Task, TransitionKind};
@@ -18,7 +18,7 @@ pub(crate) fn begin_attempt(view: &impl View, claim: &Claim, before: &Task, extr
     if !view.has(version::HANDLER_REPORTS) {
         return;
     }
-    extras.run_since_ns = time_limit::start_ns(view, &before.queue);
+    extras.run_since_ns = time_limit::start_ns(view, before);
     let is_limited = consumption::applicable_limits(view, before)
         .next()
         .is_some();
@@ -72,7 +72,7 @@ pub(crate) fn record(view: &impl View, now: Now, task: &mut Task, report: Handle
         HandlerState::Starting | HandlerState::Running => HandlerStage::Running,
     };
     let max_attempts =
-        match RetryPolicy::with_fallback(task, None, report.fallback_max_attempts).max_attempts {
+        match retry_policy::attempts_with_fallback(view, task, report.fallback_max_attempts) {
             _ if report.at_most_once => 1,
             own if own == task.max_attempts => 0,
             declared => declared,
@@ -81,7 +81,7 @@ pub(crate) fn record(view: &impl View, now: Now, task: &mut Task, report: Handle
         (extras.handler.stage, extras.handler.max_attempts) = (stage, max_attempts);
         if stage == HandlerStage::Running {
             extras.handler.started_ns = now.wall_ns.saturating_sub(report.run_time_ns);
-            extras.run_since_ns = match time_limit::start_ns(view, &task.queue) {
+            extras.run_since_ns = match time_limit::start_ns(view, task) {
                 0 => 0,
                 now_ns => extras
                     .run_since_ns

@@ -23,7 +23,7 @@ pub const LIBRARY_BACKOFF: Backoff = Backoff {
     jitter_percent: 20,
 };
 
-/// Completes a backoff for which neither a cap nor the attempts were chosen. The default attempts would otherwise take years.
+/// Gives a backoff without a cap the default one. 25 attempts would otherwise take months.
 pub fn with_default_cap(backoff: Backoff) -> Backoff {
     if backoff.cap_s != NO_CAP_S {
         return backoff;

@@ -14,6 +14,7 @@ pub mod prefetch;
 pub mod release;
 pub(super) mod requested_retries;
 pub(super) mod requeue;
+pub(super) mod retry_policy;
 pub mod return_state;
 pub(crate) mod skipped;
 pub(crate) mod stage;

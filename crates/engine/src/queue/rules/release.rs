@@ -2,11 +2,12 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::retry_policy::RetryPolicy;
 use super::{backoff, return_state, stage, transition};
 use crate::now::Now;
 use crate::queue::base::interned_names;
 use crate::store::View;
-use crate::store::rows::{Backoff, CachedHash, Task, TransitionKind};
+use crate::store::rows::{CachedHash, Task, TransitionKind};
 use crate::version;
 
 const NS_PER_S: i64 = 1_000_000_000;
@@ -26,35 +27,7 @@ pub(crate) enum Retry {
     Never,
 }
 
-/// The backoff and the maximum attempts that apply to a failure.
-pub(crate) struct RetryPolicy {
-    pub backoff: Option<Backoff>,
-    /// 0 means unlimited.
-    pub max_attempts: i64,
-}
-
 impl RetryPolicy {
-    pub fn of(task: &Task) -> Self {
-        Self {
-            backoff: task.extras.backoff,
-            max_attempts: task.max_attempts,
-        }
-    }
-
-    /// The task's own policy, completed by a worker's fallbacks.
-    pub fn with_fallback(task: &Task, backoff: Option<Backoff>, max_attempts: i64) -> Self {
-        let mut policy = Self::of(task);
-        // A backoff without a maximum means unlimited attempts, also in tasks that were stored before version 6.
-        if policy.backoff.is_none() {
-            policy.backoff = backoff;
-            if policy.max_attempts == 0 && !task.extras.has_unlimited_attempts {
-                policy.max_attempts = max_attempts
-                    .saturating_add(max_attempts.signum() * task.extras.requested_retries);
-            }
-        }
-        policy
-    }
-
     /// Returns the retry delay after this many failures, in nanoseconds, or `None` if there is no delay.
     pub fn delay_ns(&self, task: &Task, retry: &Retry, failures: i64) -> Option<i64> {
         match retry {

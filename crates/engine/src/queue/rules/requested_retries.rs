@@ -1,6 +1,7 @@
 //! Retries that a worker requests for a timestamp of its own choice.
 
-use super::release::{Retry, RetryPolicy, to_released_by};
+use super::release::{Retry, to_released_by};
+use super::retry_policy::RetryPolicy;
 use crate::now::Now;
 use crate::store::View;
 use crate::store::rows::{Task, TransitionKind};

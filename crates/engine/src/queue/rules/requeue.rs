@@ -2,7 +2,7 @@
 
 mod replay;
 
-use super::{return_state, stage, transition};
+use super::{retry_policy, return_state, stage, transition};
 use crate::now::Now;
 use crate::proto::durable;
 use crate::queue::base::interned_names;
@@ -74,5 +74,8 @@ pub(crate) fn to_requeued(
     after.reset_failures();
     return_state::keep(view, before, &mut after);
     stage::record_death(view, before, &mut after);
-    Some(after)
+    Some(match stage::is_move(view, before, &after) {
+        true => retry_policy::enter_stage(view, after),
+        false => retry_policy::resolve(view, after),
+    })
 }

@@ -1,5 +1,6 @@
 //! Stores a task's stage, and starts the next one after a move.
 
+use super::retry_policy;
 use crate::now::Now;
 use crate::store::View;
 use crate::store::rows::{DEFAULT_STATES, Name, Task};
@@ -55,7 +56,8 @@ pub(crate) fn is_move(view: &(impl View + ?Sized), before: &Task, after: &Task) 
         && (state != working || stage != claimed_from)
 }
 
-/// Applies the consequences of an update's new state. The earlier stage's backoff and error don't concern the next one.
+/// Applies the consequences of an update's new state. The earlier stage's failures, backoff and error don't concern the
+/// next one.
 pub(crate) fn apply_to_update(view: &impl View, now: Now, before: &Task, mut after: Task) -> Task {
     if after.is_dead() && before.is_in_flight() && view.has(version::STAGES) {
         // The error belongs to an earlier attempt, and is not the cause of this death.
@@ -70,7 +72,7 @@ pub(crate) fn apply_to_update(view: &impl View, now: Now, before: &Task, mut aft
     after.extras.edit(|extras| {
         (extras.declined, extras.backoff_end_ns) = (None, 0);
     });
-    without_error(after)
+    retry_policy::enter_stage(view, without_error(after))
 }
 
 fn without_error(mut task: Task) -> Task {

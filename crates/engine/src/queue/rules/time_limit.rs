@@ -1,4 +1,4 @@
-//! Time limit: fails the attempts that have run for longer than their queue allows.
+//! Time limit: fails the attempts that have run for longer than their stage or queue allows.
 //!
 //! The attempt ends as if an operator had failed it, so its worker is notified, and a handler that keeps running gets a hold.
 //! The retry waits for that hold, and the worker's own failure then only adds the handler's stack.
@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use corndogs_clock::durations;
 
-use super::release::{Retry, RetryPolicy, to_released_by, with_error};
+use super::release::{Retry, to_released_by, with_error};
+use super::retry_policy::RetryPolicy;
 use crate::now::Now;
 use crate::proto::durable::FailOverdue;
 use crate::queue::base::step::{Step, for_each_listed};
@@ -16,15 +17,24 @@ use crate::store::rows::{HandlerStage, StepSource, TIME_LIMIT_EXCEEDED, Task, Tr
 use crate::store::{Change, StoreError, View};
 use crate::version;
 
-/// The time limit of a queue in seconds; 0 if it has none.
-pub fn of_queue(view: &(impl View + ?Sized), queue: &str) -> i64 {
-    let control = view.controls().get(queue);
-    control.map_or(0, |control| control.settings.time_limit_s)
+/// The time limit of a live task in seconds: its stage's, or else its queue's; 0 if it has none.
+pub fn of_task(view: &(impl View + ?Sized), task: &Task) -> i64 {
+    let Some(control) = view.controls().get(&task.queue) else {
+        return 0;
+    };
+    let settings = &control.settings;
+    if !settings.stages.is_empty()
+        && let Some(stage) = settings.stages.get(&**task.stage())
+        && stage.time_limit_s > 0
+    {
+        return stage.time_limit_s;
+    }
+    settings.time_limit_s
 }
 
-/// The value of `run_since_ns` for an attempt that starts now. Tasks of other queues don't pay for storing it.
-pub(crate) fn start_ns(view: &(impl View + ?Sized), queue: &str) -> i64 {
-    match of_queue(view, queue) {
+/// The value of `run_since_ns` for an attempt that starts now. Tasks without a limit don't pay for storing it.
+pub(crate) fn start_ns(view: &(impl View + ?Sized), task: &Task) -> i64 {
+    match of_task(view, task) {
         0 => 0,
         _ => view.header().now.steady_ns.max(1),
     }
@@ -35,7 +45,7 @@ pub fn run_time_ns(task: &Task, now: Now) -> i64 {
     if task.extras.run_since_ns != 0 {
         return now.steady_ns.saturating_sub(task.extras.run_since_ns);
     }
-    // The attempt began before its queue had a limit, so it has only timestamps.
+    // The attempt began before it had a limit, so it has only timestamps.
     let mut steps = task.extras.steps.iter().flat_map(|steps| &steps.timeline);
     let saved = steps.rfind(|step| step.source == StepSource::Worker);
     let started_ns = task.claimed_ns.max(task.extras.handler.started_ns);
@@ -58,7 +68,7 @@ pub fn is_overdue(task: &Task, limit_s: i64, now: Now) -> bool {
 /// Checks each task again, because it or its queue's settings may have changed since the leader selected it.
 pub(crate) fn step(view: &impl View, now: Now, overdue: &FailOverdue) -> Result<Step, StoreError> {
     for_each_listed(view, &overdue.uuids, |task, _| {
-        let limit_s = of_queue(view, &task.queue);
+        let limit_s = of_task(view, &task);
         is_overdue(&task, limit_s, now).then(|| fail(view, now, task, limit_s))
     })
 }

@@ -7,8 +7,7 @@ use bytes::Bytes;
 use super::editor::{EditError, StepEditor};
 use crate::now::Now;
 use crate::proto::durable::{self, CaughtError, SaveStep};
-use crate::queue::rules::backoff;
-use crate::queue::rules::release::RetryPolicy;
+use crate::queue::rules::{backoff, retry_policy};
 use crate::store::rows::{
     OpenWait, PendingStep, StepFailure, StepOrder, StepRow, StepSource, Task, ValueDetails,
 };
@@ -109,7 +108,10 @@ pub(super) fn record_with_policy(
             save.order().into(),
         );
     }
-    let policy = save.backoff.unwrap_or_default().into();
+    let mut policy = save.backoff.unwrap_or_default().into();
+    if editor.view.has(version::STAGE_RETRIES) {
+        policy = backoff::with_default_cap(policy);
+    }
     let deadline =
         editor.deadline_after(backoff::delay_ns(&policy, editor.task.uuid, failure.count));
     put_pending(editor, &save.name, Some(failure), Some(deadline))
@@ -160,11 +162,12 @@ fn record_without_policy(
     };
     editor.state.is_compensating |= !error.is_protected;
 
-    let policy = RetryPolicy::with_fallback(&editor.task, None, error.fallback_max_attempts);
+    let declared = error.fallback_max_attempts;
+    let max_attempts = retry_policy::attempts_with_fallback(editor.view, &editor.task, declared);
     let failures = failure
         .count
         .max(editor.task.extras.failures.saturating_add(1));
-    match (1..=failures).contains(&policy.max_attempts) {
+    match (1..=failures).contains(&max_attempts) {
         true => write_final(
             editor,
             &error.name,

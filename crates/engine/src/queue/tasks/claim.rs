@@ -12,7 +12,9 @@ use crate::queue::base::step::Step;
 use crate::queue::limits::fair_queues::{self, Selection};
 use crate::queue::limits::queue_weights::QueueWeights;
 use crate::queue::limits::{consumption, queue_limits, stage_order};
-use crate::queue::rules::{declined, return_state, skipped, stage, suspects, transition};
+use crate::queue::rules::{
+    declined, retry_policy, return_state, skipped, stage, suspects, transition,
+};
 use crate::queue::{Outcome, TaskRow};
 use crate::store::rows::{CachedHash, Name, Task};
 use crate::store::{Change, StoreError, View};
@@ -41,7 +43,8 @@ pub(super) struct Lease {
 impl Lease {
     pub fn new(view: &impl View, now: Now, claim: &Claim, task: Arc<Task>) -> Self {
         let (before, end_of_delay) = declined::end_delay(task);
-        let mut after = to_claimed(view, now, claim, &before);
+        let resolved = retry_policy::resolved(view, &before);
+        let mut after = to_claimed(view, now, claim, resolved.as_ref().unwrap_or(&*before));
         return_state::keep(view, &before, &mut after);
         stage::record_claim(view, &before, &mut after);
         Self {
@@ -168,11 +171,13 @@ fn to_claimed(view: &impl View, now: Now, claim: &Claim, before: &Task) -> Task 
 }
 
 /// Returns the lease duration in seconds; 0 means that the lease never expires. The first of these that sets a duration
-/// takes precedence: the claim, the task, its queue, the server.
+/// takes precedence: the claim, the stage, the task, its queue, the server.
 fn lease_s(view: &impl View, claim: &Claim, before: &Task) -> i64 {
     let control = view.controls().get(&before.queue);
+    let stage = control.and_then(|control| control.settings.stages.get(&*before.current_state));
     let said = [
         claim.override_timeout_s,
+        stage.map_or(0, |stage| stage.claim_timeout_s),
         before.claim_timeout_s,
         before.given_timeout_s,
         control.map_or(0, |control| control.settings.default_claim_timeout_s),

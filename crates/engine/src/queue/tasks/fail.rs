@@ -12,9 +12,9 @@ use crate::queue::base::payloads;
 use crate::queue::base::step::{Step, reject};
 use crate::queue::handlers::reports;
 use crate::queue::limits::{consumption, pause_limit};
-use crate::queue::rules::release::{Retry, RetryPolicy, to_released_by, with_error, zero_usage};
+use crate::queue::rules::release::{Retry, to_released_by, with_error, zero_usage};
 use crate::queue::rules::requested_retries::to_requested_retry;
-use crate::queue::rules::transition;
+use crate::queue::rules::{retry_policy, transition};
 use crate::queue::steps::failures;
 use crate::queue::{Outcome, TaskRow};
 use crate::store::keyed_limits::NS_PER_S;
@@ -39,8 +39,7 @@ pub(crate) fn step(view: &impl View, now: Now, fail: Fail) -> Result<Step, Store
         0 => Retry::ByBackoff,
         seconds => Retry::AfterSeconds(seconds),
     };
-    let backoff = fail.fallback_backoff.map(Into::into);
-    let policy = RetryPolicy::with_fallback(&before, backoff, fail.fallback_max_attempts);
+    let policy = retry_policy::for_failure(view, &before, &fail);
     let after = match fail.retry_at_ns {
         0 => to_released_by(view, now, &before, TransitionKind::Failed, &retry, &policy),
         due_ns => to_requested_retry(view, now, &before, due_ns),

@@ -11,7 +11,7 @@ use crate::now::Now;
 use crate::proto::durable::SkipReason;
 use crate::queue::base::interned_names;
 use crate::queue::limits::{consumption, grouping, queue_limits};
-use crate::queue::rules::unique_keys;
+use crate::queue::rules::{retry_policy, unique_keys};
 use crate::queue::workflows::{cancel_run, runs};
 use crate::store::controls::UsageScope;
 use crate::store::queue_sizes::StoredBytes;
@@ -169,7 +169,7 @@ fn to_moved(view: &impl View, now: Now, task: &Task, queue: &str) -> Task {
         moved.delay(now, now.wall_ns);
     }
     // A suspension's estimate must not be refunded to a quota that it was not charged to.
-    let has_new_quota = consumption::applicable_limits(view, &moved)
+    let has_new_quota = consumption::limits_in_stage(view, &moved, &task.extras.limited_stage)
         .any(|(limit, _)| limit.charges_on_end() && !limit.covers(&task.queue));
     moved.extras.edit(|extras| {
         extras.declined = None;
@@ -178,5 +178,5 @@ fn to_moved(view: &impl View, now: Now, task: &Task, queue: &str) -> Task {
             charged.estimated.clear();
         }
     });
-    moved
+    retry_policy::resolve(view, moved)
 }

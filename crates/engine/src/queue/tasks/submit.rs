@@ -16,9 +16,8 @@ use crate::queue::base::step::{Step, parse_uuid, reject};
 use crate::queue::base::{interned_names, lookup, payloads};
 use crate::queue::limits::{grouping, queue_limits};
 use crate::queue::rules::imported_deaths::{adopt_imported_death, starts_dead};
-use crate::queue::rules::submit_defaults::{
-    apply_retry_defaults, apply_timeout_defaults, mark_unlimited_attempts,
-};
+use crate::queue::rules::retry_policy::{self, DeclaredDefaults};
+use crate::queue::rules::submit_defaults::apply_timeout_defaults;
 use crate::queue::rules::unique_keys::{self, HolderDecision};
 use crate::queue::workflows::dependencies::{AuthorizedQueues, Dependencies};
 use crate::queue::{Outcome, Rejection, TaskRow};
@@ -101,8 +100,7 @@ pub(crate) fn plan_with_default_run(
     let times_out_waiting = std::mem::take(&mut submit.times_out_waiting);
     let unseen = std::mem::take(&mut submit.unseen);
     let checked = AuthorizedQueues::take(&mut submit);
-    let queues_attempts = submit.queue_max_attempts.take();
-    let queues_backoff = submit.queue_backoff.take();
+    let defaults = DeclaredDefaults::take(&mut submit);
     let KeyUsers {
         holder,
         taken,
@@ -140,12 +138,11 @@ pub(crate) fn plan_with_default_run(
     }
     submit.times_out_waiting = times_out_waiting;
     let given_timeout_s = apply_timeout_defaults(view, &mut submit, is_default_timeout);
-    apply_retry_defaults(view, &mut submit, queues_attempts, queues_backoff);
-    let mut task = Task {
+    let task = Task {
         given_timeout_s,
         ..new_task(view, now, uuid, submit, request_digest)
     };
-    mark_unlimited_attempts(view, &mut task, queues_attempts);
+    let mut task = retry_policy::for_new_task(view, task, defaults);
     adopt_imported_death(view, &mut task);
     let mut first: Vec<Change> = taken.into_iter().collect();
     if let Err(refusal) = named.link(view, &mut task, ending, &mut first)? {

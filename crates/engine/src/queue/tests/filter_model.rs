@@ -144,13 +144,7 @@ impl Model {
         if self.version >= 9 && row.is_held() && row.is_for_workers() {
             row.target = before.target.clone();
         }
-        let entry = &self.tasks[at];
-        let stage = match before.is_held() || before.is_dead() {
-            true => &entry.stage,
-            false => &before.state,
-        };
-        let is_working = entry.claimed == Some((stage.clone(), row.state.clone()));
-        let is_move = ![stage, &before.state, "dead"].contains(&&*row.state) && !is_working;
+        let is_move = self.tasks[at].is_move(before, &row.state);
         if self.version >= 10 && (is_move || before.is_held() && row.is_dead()) {
             row.error.clear();
             // In these logs, only the end of an attempt delays a task that has been claimed.
@@ -220,6 +214,7 @@ impl Model {
             return false;
         }
         self.tasks[at].row = row;
+        self.renew_attempts(at, &before, matches!(act, Act::Requeue(_)));
         let what = match act {
             Act::Requeue(_) => "requeued",
             _ => "updated",

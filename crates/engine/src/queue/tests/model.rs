@@ -3,6 +3,7 @@
 //! It shares only the messages with the state machine, so both agree on a mistake only if both make the same one.
 
 mod fencing;
+mod retries;
 mod schedules;
 
 use std::collections::BTreeMap;
@@ -75,6 +76,7 @@ pub struct Entry {
     /// The states of its last claim from a state other than `dead`, and the stage in which it last stopped waiting.
     pub claimed: Option<(String, String)>,
     pub stage: String,
+    pub policy: retries::Policy,
 }
 
 /// The response stored for an idempotency key and request.
@@ -297,6 +299,9 @@ impl Model {
             entry.stage = before.state.clone();
         }
         if what == "claimed" {
+            if self.version >= 10 {
+                entry.stage = entry.stage_of(before).to_owned();
+            }
             entry.claimed = Some((entry.stage.clone(), after.state.clone()));
         }
         let moved = |moment: &&HistoryItem| moment.1 != "updated" || moment.2 != moment.3;
@@ -398,6 +403,7 @@ impl Model {
             None => None,
         };
         let mut row = self.new_row(uuid, submit);
+        let policy = self.submit_policy(submit, &mut row);
         if let Some(ahead) = ahead {
             row.stand_behind(ahead);
         }
@@ -429,6 +435,7 @@ impl Model {
             parts,
             claimed: None,
             stage: String::new(),
+            policy,
         });
         ModelResponse::Task(Some(row))
     }
@@ -569,6 +576,7 @@ impl Model {
     /// The task's row after the claim.
     pub fn claimed(&self, at: usize, claim: &Claim) -> Row {
         let mut row = self.tasks[at].row.clone();
+        self.apply_policy(self.tasks[at].policy, &mut row);
         row.state = row.target.clone();
         row.target = claim.current_state.clone();
         row.attempt += 1;
@@ -670,6 +678,7 @@ impl Model {
             return ModelResponse::KeyTaken(row.uuid, row.lost_key, holder);
         }
         self.tasks[at].row = row;
+        self.renew_attempts(at, &before, false);
         self.note_move(at, update);
         self.note_held(at, "updated", &before);
         ModelResponse::Task(Some(self.tasks[at].row.clone()))
@@ -861,8 +870,11 @@ impl Model {
             return self.failed_before(fail);
         }
         let is_tried = !fail.not_tried || !self.has_results();
+        let backoff = self.backoff_after(fail, &before);
         let row = &mut self.tasks[at].row;
+        row.backoff = backoff;
         row.go_back(self.clock, self.steady, fail.retry_after_s, is_tried);
+        row.backoff = before.backoff;
         row.error = fail.message.clone();
         let is_throttled = !is_tried && row.state != "dead" && self.version >= 5;
         self.note_held(at, "failed", &before);

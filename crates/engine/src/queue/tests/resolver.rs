@@ -69,6 +69,12 @@ impl Resolver {
                 operator: String::new(),
                 // This field takes effect only in later cluster versions.
                 not_tried: message == "not covered by this test",
+                default_backoff: (!message.is_empty()).then_some(crate::proto::durable::Backoff {
+                    initial_s: 1,
+                    cap_s: 300,
+                    factor_percent: 200,
+                    jitter_percent: 0,
+                }),
                 ..Fail::default()
             }),
             Operation::Release(..) if model.version < 6 => Kind::Ripen(Ripen { limit: 1 }),

@@ -4,6 +4,7 @@ pub mod answered;
 mod blocking;
 mod handler;
 mod limits;
+mod retries;
 mod sizes;
 pub(super) mod stage;
 mod steps;

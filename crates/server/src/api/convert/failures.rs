@@ -47,6 +47,8 @@ pub fn translate_fail(
             "cannot be combined with retry_after, not_tried or pause_limits",
         );
     }
+    let declared = request.fallback_backoff.unwrap_or_default();
+    let backoff = backoff_or_default("fallback_backoff", declared)?;
     Ok(durable::Fail {
         target: Some(with_report(target, request.handler)?),
         retry_after_s,
@@ -55,10 +57,8 @@ pub fn translate_fail(
         used: valid_usage(request.used, warnings),
         pause_limits: valid_limit_names(request.pause_limits, warnings),
         error_details: request.error_details.map(translate_error_details),
-        fallback_backoff: request
-            .fallback_backoff
-            .map(|backoff| backoff_or_default("fallback_backoff", backoff))
-            .transpose()?,
+        fallback_backoff: request.fallback_backoff.is_some().then_some(backoff),
+        default_backoff: (declared == api::RetryBackoff::default()).then_some(backoff),
         fallback_max_attempts: request.fallback_max_attempts,
         // No step has an invalid name.
         failed_step: Some(request.failed_step)

@@ -16,11 +16,11 @@ pub fn of_task(task: &Task) -> String {
     }
 }
 
-/// The policy of the tasks that set none of their own.
+/// The policy of the tasks that set none of their own, in stages that set none either.
 pub fn of_queue(settings: &QueueSettings) -> String {
     let given = settings.default_retry_backoff;
     let given: Option<Backoff> = given.map(|backoff| translate_backoff(backoff).into());
-    let backoff = given.unwrap_or(LIBRARY_BACKOFF);
+    let backoff = given.map_or(LIBRARY_BACKOFF, backoff::with_default_cap);
     match (settings.default_max_attempts, given) {
         (1, _) => "1 attempt".to_owned(),
         (attempts @ 2.., Some(_)) => describe(&backoff, attempts),
@@ -29,7 +29,7 @@ pub fn of_queue(settings: &QueueSettings) -> String {
             format!("{policy}, with the backoff of the client libraries")
         }
         _ => {
-            let policy = describe(&backoff::with_default_cap(backoff), LIBRARY_ATTEMPTS);
+            let policy = describe(&backoff, LIBRARY_ATTEMPTS);
             format!("{policy} for tasks from the client libraries; unlimited attempts for others")
         }
     }
@@ -72,7 +72,7 @@ mod tests {
     fn queue_summary_sums_the_delays() {
         assert_eq!(summary(4, 10, 0, 0), "4 attempts over about 70 s");
         assert_eq!(summary(4, 10, 15, 0), "4 attempts over about 40 s");
-        assert_eq!(summary(25, 1, 0, 0), "25 attempts over about 194 days");
+        assert_eq!(summary(25, 1, 0, 0), "25 attempts over about 13 h");
         assert_eq!(
             summary(1 << 40, 60, 0, 100),
             "1099511627776 attempts over about 763549742 days"

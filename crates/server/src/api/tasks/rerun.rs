@@ -103,6 +103,8 @@ fn to_request(task: &Task, payload: Bytes) -> SubmitTaskRequest {
         !key.starts_with(INTERNAL_PREFIX) && !Extras::ID_KEYS.contains(&key.as_str())
     });
     let (current_state, auto_target_state) = initial_states(task);
+    let (policy, defaults) = (task.producer_policy(), extras.retry_defaults);
+    let declare = |is_default: bool, is_off: bool| (is_default || is_off).then_some(is_default);
     SubmitTaskRequest {
         queue: task.queue.to_string(),
         current_state,
@@ -111,9 +113,10 @@ fn to_request(task: &Task, payload: Bytes) -> SubmitTaskRequest {
         claim_timeout: task.claim_timeout_s,
         priority: task.priority,
         unique_key: task.original_unique_key().to_string(),
-        max_attempts: task.own_max_attempts(),
-        queue_max_attempts: extras.has_unlimited_attempts.then_some(false),
-        retry_backoff: extras.backoff.map(responses::backoff_to_proto),
+        max_attempts: policy.max_attempts,
+        queue_max_attempts: declare(defaults.has_attempts(), extras.has_unlimited_attempts),
+        retry_backoff: policy.backoff.map(responses::backoff_to_proto),
+        queue_retry_backoff: declare(defaults.has_backoff(), extras.has_no_backoff),
         keep_result: extras.keeps_result,
         costs: responses::units_to_proto(&extras.costs.unwrap_or_default().most),
         payload,

@@ -188,6 +188,7 @@ scripts!(
     schedule_ticks,
     set_clock,
     stage_deadline,
+    stage_limits,
     stage_moves,
     stage_order,
     stage_retries,
