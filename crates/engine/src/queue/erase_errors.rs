@@ -7,7 +7,6 @@ use uuid::Uuid;
 
 use crate::proto::durable::{EraseErrors, TaskPlace};
 use crate::queue::base::document;
-use crate::queue::limits::consumption::applicable_limits;
 use crate::queue::steps::erasure;
 use crate::queue::{Outcome, schedule, schedule_outcomes};
 use crate::store::reserved::{SCHEDULE_OUTCOMES, SCHEDULES};
@@ -144,7 +143,11 @@ fn amend_archived(
 fn erase_pauses(view: &impl View, task: &Task) -> Result<Vec<Change>, StoreError> {
     let mut changes = Vec::new();
     let errors = task.extras.errors.iter().map(|(_, error)| error);
-    for (limit, key) in applicable_limits(view, task) {
+    // The failure may have happened in an earlier stage.
+    for limit in view.controls().limits().for_queue(&task.queue) {
+        let Some(key) = limit.key_of(&task.extras.group) else {
+            continue;
+        };
         let mut state = limit_capacity::load_key_state(view, limit, key)?;
         if let Some(pause) = &mut state.pause
             && errors

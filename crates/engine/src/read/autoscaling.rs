@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::longest_wait;
+use super::stage_attempts::StageAttempts;
 use crate::now::Now;
 use crate::queue::limits::queue_limits::worker_capacity;
 use crate::store::rows::Task;
@@ -22,7 +23,8 @@ pub struct WorkerPool {
     pub queues: Vec<String>,
     /// The state that they claim.
     pub state: String,
-    /// The state that tasks are in while these workers hold them; empty if all of the queues' tasks in flight are theirs.
+    /// The state that tasks are in while these workers hold them; if empty, the tasks that were claimed from `state` are
+    /// theirs.
     pub working_state: String,
     /// How many tasks a worker runs concurrently; at least 1.
     pub jobs: u64,
@@ -50,11 +52,11 @@ impl WorkerPool {
         let (mut in_flight, mut waiting) = (0, 0);
         // The remaining capacity of the limits that these queues share.
         let mut shared = BTreeMap::new();
+        let mut attempts = StageAttempts::default();
         for queue in &self.queues {
-            let counts = view.counts();
             in_flight += match &*self.working_state {
-                "" => counts.in_flight(queue),
-                state => counts.lane(queue, state).in_flight,
+                "" => attempts.count(view, queue, &self.state)?,
+                state => view.counts().lane(queue, state).in_flight,
             };
             if view.controls().is_state_paused(queue, &self.state) {
                 continue;
@@ -72,7 +74,7 @@ impl WorkerPool {
         Ok(self.workers_for(running, waiting + (in_flight - running), age_ns))
     }
 
-    /// Caps a queue's number of waiting tasks at the capacity of its limits without a key, and subtracts the result
+    /// Caps a stage's number of waiting tasks at the capacity of its limits without a key, and subtracts the result
     /// from the capacity that is left for the following queues.
     fn cap_by_limits(
         &self,
@@ -82,7 +84,8 @@ impl WorkerPool {
         waiting: u64,
         left: &mut BTreeMap<u64, u64>,
     ) -> Result<u64, StoreError> {
-        let limits = view.controls().limits().for_queue(queue);
+        let limits = view.controls().limits().for_stage(queue, &self.state);
+        let limits = limits.filter(|it| it.kept.stage.is_empty() || it.kept.stage == self.state);
         let limits: Vec<_> = limits.filter(|limit| limit.depth() == 0).collect();
         if limits.is_empty() || waiting == 0 {
             return Ok(waiting);

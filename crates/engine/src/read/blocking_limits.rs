@@ -62,7 +62,7 @@ pub fn for_queue(
         };
         for limit in controls
             .limits()
-            .for_queue(queue)
+            .for_stage(queue, state)
             .filter(|limit| limit.is_enforced())
         {
             let Some(key) = group_key::prefix(&first.extras.group, limit.depth()) else {
@@ -125,7 +125,10 @@ pub fn count_blocked(view: &dyn View, queue: &str, blocking: &BlockingLimit) -> 
     let paused = paused.filter(|state| *state != DEAD);
     let paused: u64 = paused.map(|state| view.claimable(queue, state)).sum();
     let waiting = counts.map_or(0, |counts| counts.with_status(Status::Waiting));
-    let waiting = waiting.saturating_sub(paused);
+    let waiting = match limit.has_stage() {
+        true => view.claimable(queue, &limit.kept.stage),
+        false => waiting.saturating_sub(paused),
+    };
     if limit.depth() == 0 {
         return waiting;
     }
@@ -136,7 +139,9 @@ pub fn count_blocked(view: &dyn View, queue: &str, blocking: &BlockingLimit) -> 
         .take(MAX_COUNTED_GROUPS)
         .filter(|(state, group, _)| {
             let own = group_key::prefix(group, limit.depth());
-            ***state != *DEAD && own.is_some_and(|own| key.is_empty() || *own == **key)
+            ***state != *DEAD
+                && limit.covers_stage(state)
+                && own.is_some_and(|own| key.is_empty() || *own == **key)
         });
     let blocked = blocked.map(|(.., lane)| lane.claimable()).sum();
     let in_all_queues = view

@@ -8,7 +8,7 @@ use crate::queue::limits::{fair_queues, group_review, oversized, queue_limits};
 use crate::queue::rules::declined;
 use crate::queue::tasks::claim;
 use crate::store::rows::Timer;
-use crate::store::{StoreError, View};
+use crate::store::{StoreError, View, limit_capacity};
 
 /// Whether a claim may now find a task in that queue and state.
 fn may_claim(
@@ -99,7 +99,7 @@ pub fn claimable(
     let is_due = changes_ns.is_some_and(|changes_ns| changes_ns <= now.steady_ns);
     // The next claim moves oversized and paused tasks aside, and may find others behind them.
     let may_uncover = !oversized::movable(view, (queue, state), now)?.is_empty();
-    let tasks = fitting.now.saturating_add((is_due || may_uncover).into());
+    let mut tasks = fitting.now.saturating_add((is_due || may_uncover).into());
     if !is_due {
         next_ns = next_ns.into_iter().chain(changes_ns).min();
     }
@@ -107,10 +107,16 @@ pub fn claimable(
         && queue_limits::has_keyless_limits(view, queue)
         && let Some(first) = view.first_ready(queue, state)?
     {
-        let room = queue_limits::keyless_capacity(view, &first, now)?;
-        claims = claims.min(room.tasks);
-        next_ns = next_ns.into_iter().chain(room.changes_ns).min();
+        let (lane, costs) = ((&first.queue, state), first.costs());
+        let now_ns = now.at_least(view.header().now).steady_ns;
+        let shared = limit_capacity::shared_at_key(view, lane, "", costs, now_ns)?;
+        // The claims that other stages are about to make don't use this capacity.
+        let own = limit_capacity::of_stage(view, lane, "", costs, now_ns)?;
+        (claims, tasks) = (claims.min(shared.tasks), tasks.min(own.tasks));
+        let changes_ns = shared.intersect(own).changes_ns;
+        next_ns = next_ns.into_iter().chain(changes_ns).min();
         if claims > 0
+            && own.is_available()
             && let Some(until_ns) = fair_queues::yields_until(view, now, &first)?
         {
             claims = 0;
@@ -165,7 +171,7 @@ pub fn has_concurrency_limit(view: &(impl View + ?Sized), claim: &Claim) -> bool
     let controls = view.controls();
     claim::requested_queues(claim).any(|queue| {
         let settings = controls.get(queue).map(|control| &control.settings);
-        let mut limits = controls.limits().for_queue(queue);
+        let mut limits = controls.limits().for_stage(queue, &claim.current_state);
         settings.is_some_and(|it| it.max_in_flight > 0 || it.max_in_flight_per_group > 0)
             || limits.any(|limit| limit.kept.per_s == 0)
     })
@@ -175,7 +181,7 @@ pub fn has_concurrency_limit(view: &(impl View + ?Sized), claim: &Claim) -> bool
 pub fn has_shared_limit(view: &(impl View + ?Sized), queue: &str) -> bool {
     let controls = view.controls();
     let settings = controls.get(queue).map(|control| &control.settings);
-    controls.limits().for_queue(queue).next().is_some()
+    controls.limits().for_stage(queue, "").next().is_some()
         || settings.is_some_and(|it| {
             it.max_in_flight > 0
                 || it.max_in_flight_per_group > 0

@@ -241,15 +241,17 @@ impl<'a, V: View> Forecast<'a, V> {
                 continue;
             };
             let is_concurrency = match (&scope, limit) {
-                (_, Some(limit)) => limit.kept.per_s == 0,
+                (_, Some(limit)) => {
+                    limit.kept.per_s == 0 && limit.covers_stage(task.limited_stage())
+                }
                 (UsageScope::Order(_), _) => true,
                 _ => controls.group_limit(&task.queue) < u64::MAX,
             };
             is_limited |= is_concurrency;
             if is_concurrency && view.ledger().usage().get(&scope, key).waiting > 0 {
                 let lane = match limit {
-                    Some(limit) if depth > 0 => {
-                        let first = view.first_at_key(limit, key)?;
+                    Some(limit) if depth > 0 || limit.has_stage() => {
+                        let first = view.first_at_key(limit, key, &|_, _| true)?;
                         first.map(|first| (first.queue.clone(), first.current_state.clone()))
                     }
                     _ => {

@@ -11,7 +11,8 @@ use crate::store::controls::UsageScope;
 use crate::store::counts::Counts;
 use crate::store::keyed_limits::Limit;
 use crate::store::limit_capacity::{self, INDEFINITELY, MAX_SEARCHED_LANES};
-use crate::store::rows::{DEAD, ExpiringKey, Name, Status, Task, group_key};
+use crate::store::rows::{DEAD, ExpiringKey, Name, Status, Task, group_key, is_custom_state};
+use crate::store::stats::{Event, Resolution};
 use crate::store::{OversizedHeads, StoreError, View};
 
 /// One key's usage of a limit, and the tasks that wait for it.
@@ -49,8 +50,23 @@ pub fn key_usage(
     key: &str,
     now: Now,
 ) -> Result<LimitUsage, StoreError> {
-    let first = view.first_at_key(limit, key)?;
+    let is_searched = |queue: &str, state: &str| is_in_line(view, limit, queue, state);
+    let first = view.first_at_key(limit, key, &is_searched)?;
     usage_with_first(view, limit, key, first.as_deref(), now)
+}
+
+/// Whether a lane's tasks wait for a limit. Those in a custom state don't if workers claim only from the queue's other states.
+fn is_in_line(view: &dyn View, limit: &Limit, queue: &str, state: &str) -> bool {
+    if limit.has_stage() || !is_custom_state(state) {
+        return true;
+    }
+    let (stats, now_ns) = (view.stats(), view.header().now.wall_ns);
+    let window = stats.window(0, now_ns, now_ns, Some(Resolution::Day));
+    let rows = stats.lane_rows(window, queue).into_iter();
+    let mut claimed = rows
+        .filter(|(_, _, cell)| cell.count(Event::Claimed) > 0)
+        .peekable();
+    claimed.peek().is_none() || claimed.any(|(_, lane, _)| *lane.state == *state)
 }
 
 fn usage_with_first(
@@ -149,15 +165,24 @@ fn find_oversized(
 /// tasks. This compares all queues, so call it on a copy of the counts, without the lock.
 pub fn busiest_queues(counts: &Counts, limit: &Limit, most: usize) -> Vec<(Name, u64, u64)> {
     let queues = limit_capacity::limit_queues(counts, limit).map(|(queue, own)| {
+        let stage = limit.kept.stage.as_str();
         let reserved: u64 = match limit.kept.unit.as_str() {
             "" if limit.charges_on_claim() => 0,
+            unit if limit.has_stage() => {
+                let groups = counts.running_in_stage(queue, stage, unit);
+                groups.map(|(_, units)| units).sum()
+            }
             "" => own.in_flight,
             unit => {
                 let units = counts.units(queue).filter(|(other, ..)| *other == unit);
                 units.map(|(_, _, count)| count.in_flight).sum()
             }
         };
-        (Reverse((reserved, own.with_status(Status::Waiting))), queue)
+        let waiting = match limit.has_stage() {
+            true => counts.claimable(queue, stage),
+            false => own.with_status(Status::Waiting),
+        };
+        (Reverse((reserved, waiting)), queue)
     });
     let mut queues: Vec<_> = queues.filter(|(usage, _)| usage.0 != (0, 0)).collect();
     if queues.len() > most {
@@ -296,7 +321,11 @@ pub fn blocking_task(
     };
     for (limit, key) in applicable_limits(view, task).filter(|(limit, _)| limit.is_enforced()) {
         if let Some(limit) = limits.get(&limit.name) {
-            let first = view.first_at_key(limit, key)?;
+            let is_searched = |queue: &str, state: &str| {
+                (*queue == *task.queue && *state == *task.current_state)
+                    || is_in_line(view, limit, queue, state)
+            };
+            let first = view.first_at_key(limit, key, &is_searched)?;
             // If the search ended early without a result, the task itself shows whether there is capacity.
             let mut lanes = limit_capacity::lanes(view.counts(), limit);
             let is_partial =

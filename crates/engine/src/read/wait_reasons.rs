@@ -226,7 +226,7 @@ fn count_ahead(
 /// How many tasks like `head` are admitted by the keys that it doesn't share with `task`.
 fn own_capacity(view: &dyn View, head: &Task, task: &Task, now: Now) -> Result<u64, StoreError> {
     let (group, lane) = (&head.extras.group, (&head.queue, &*head.current_state));
-    if !limit_capacity::may_fit(view, &head.queue, group, head.costs()) {
+    if !limit_capacity::may_fit(view, (&*head.queue, lane.1), group, head.costs()) {
         return Ok(0);
     }
     let mut tasks = u64::MAX;
@@ -283,7 +283,12 @@ fn count_in_group(
             waits.earlier_paused_function = function.map(str::to_owned);
         }
         if next.extras.is_in_order
-            || limit_capacity::may_fit(view, &next.queue, &next.extras.group, next.costs())
+            || limit_capacity::may_fit(
+                view,
+                (&*next.queue, &*next.current_state),
+                &next.extras.group,
+                next.costs(),
+            )
         {
             waits.ahead += 1;
             waits.ahead_by_priority += u64::from(next.priority > task.priority);

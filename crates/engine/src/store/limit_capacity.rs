@@ -28,8 +28,12 @@ pub fn lanes<'a>(
     counts: &'a Counts,
     limit: &'a Limit,
 ) -> impl Iterator<Item = (&'a Name, &'a Name)> {
-    limit_queues(counts, limit).flat_map(|(queue, counts)| {
-        let states = counts.states.iter();
+    limit_queues(counts, limit).flat_map(move |(queue, counts)| {
+        let all = (!limit.has_stage()).then(|| counts.states.iter());
+        let own = limit
+            .has_stage()
+            .then(|| counts.states.get(&limit.kept.stage));
+        let states = all.into_iter().flatten().chain(own.flatten());
         states.map(move |(state, _)| (queue, state))
     })
 }
@@ -128,7 +132,42 @@ pub fn at_key(
     costs: Option<&Costs>,
     now_ns: i64,
 ) -> Result<Capacity> {
+    let shared = shared_at_key(view, lane, key, costs, now_ns)?;
+    Ok(shared.intersect(of_stage(view, lane, key, costs, now_ns)?))
+}
+
+/// The part of [`at_key`] that all stages of the queue share.
+///
+/// # Errors
+/// If reading the view fails.
+pub fn shared_at_key(
+    view: &(impl View + ?Sized),
+    lane: (&Name, &str),
+    key: &str,
+    costs: Option<&Costs>,
+    now_ns: i64,
+) -> Result<Capacity> {
     at_key_except(view, lane, key, costs, now_ns, 0)
+}
+
+/// The part of [`at_key`] that the stage's own limits determine.
+///
+/// # Errors
+/// If reading the view fails.
+pub fn of_stage(
+    view: &(impl View + ?Sized),
+    (queue, stage): (&Name, &str),
+    key: &str,
+    costs: Option<&Costs>,
+    now_ns: i64,
+) -> Result<Capacity> {
+    let mut room = Capacity::UNLIMITED;
+    for limit in view.controls().limits().only_for_stage(queue, stage) {
+        if limit.depth() == group_key::depth(key) && limit.is_enforced() {
+            room = room.intersect(of_limit(view, limit, key, costs, now_ns)?);
+        }
+    }
+    Ok(room)
 }
 
 /// Whether all keys of a delayed task would have capacity for it if its delay ended now.
@@ -139,7 +178,9 @@ pub fn admits_early(view: &(impl View + ?Sized), task: &Task, now_ns: i64) -> Re
     let lane = (&task.queue, &*task.current_state);
     let own_retries = task.waits_for_retry().into();
     for key in (0..).map_while(|depth| group_key::prefix(&task.extras.group, depth)) {
-        if !at_key_except(view, lane, key, task.costs(), now_ns, own_retries)?.is_available() {
+        if !at_key_except(view, lane, key, task.costs(), now_ns, own_retries)?.is_available()
+            || !of_stage(view, lane, key, task.costs(), now_ns)?.is_available()
+        {
             return Ok(false);
         }
     }
@@ -169,7 +210,7 @@ fn at_key_except(
     let controls = view.controls();
     let depth = group_key::depth(key);
     let mut room = Capacity::UNLIMITED;
-    for limit in controls.limits().for_queue(queue) {
+    for limit in controls.limits().for_stage(queue, "") {
         if limit.depth() == depth && limit.is_enforced() {
             room = room.intersect(of_limit(view, limit, key, costs, now_ns)?);
         }
@@ -340,9 +381,14 @@ pub fn pause_of_key<'a>(limit: &Limit, kept: &'a LimitKey) -> Option<&'a LimitPa
     pause.filter(|pause| pause.resumed == limit.kept.resumed)
 }
 
-/// Whether a task with this queue and key could ever be claimed. A limit that is being prepared is not enforced yet.
-pub fn may_fit(view: &(impl View + ?Sized), queue: &str, key: &str, costs: Option<&Costs>) -> bool {
-    let limits = view.controls().limits().for_queue(queue);
+/// Whether a task with this queue, state and key could ever be claimed. A limit that is being prepared is not enforced yet.
+pub fn may_fit(
+    view: &(impl View + ?Sized),
+    (queue, state): (&str, &str),
+    key: &str,
+    costs: Option<&Costs>,
+) -> bool {
+    let limits = view.controls().limits().for_stage(queue, state);
     let mut limits = limits.filter(|limit| limit.is_enforced());
     costs.is_none_or(|costs| limits.all(|limit| !exceeds_amount(limit, key, costs)))
 }
@@ -353,14 +399,14 @@ pub fn exceeds_amount(limit: &Limit, key: &str, costs: &Costs) -> bool {
     amount > 0 && amount < limit.cost_of(Some(costs))
 }
 
-/// The first limit whose amount is below the maximum cost of a task with this queue and key, and that amount.
+/// The first limit whose amount is below the maximum cost of a task with this queue, stage and key, and that amount.
 pub fn find_exceeded_limit(
     view: &(impl View + ?Sized),
-    queue: &str,
+    (queue, stage): (&str, &str),
     key: &str,
     costs: &Costs,
 ) -> Option<(std::sync::Arc<Limit>, u64)> {
-    let mut limits = view.controls().limits().for_queue(queue);
+    let mut limits = view.controls().limits().for_stage(queue, stage);
     let limit = limits.find(|limit| exceeds_amount(limit, key, costs))?;
     let amount = limit.amount_of(group_key::prefix(key, limit.depth())?);
     Some((limit.clone(), amount))

@@ -65,5 +65,6 @@ pub use progress::{ProgressReporter, ProgressTracker};
 pub use snapshot::export::{ExportChunks, SnapshotExport};
 pub use snapshot::file::{SnapshotFile, SnapshotReader, parse_position, read_snapshot};
 pub use view::{
-    AdmissibleCount, LabelPage, OversizedHeads, TaskPage, TimerRange, UuidPage, View, ViewMut,
+    AdmissibleCount, LabelPage, LaneFilter, OversizedHeads, TaskPage, TimerRange, UuidPage, View,
+    ViewMut,
 };

@@ -22,7 +22,7 @@ use crate::store::rows::{
 };
 use crate::store::stats::Stats;
 use crate::version;
-pub use limit_queries::{AdmissibleCount, OversizedHeads};
+pub use limit_queries::{AdmissibleCount, LaneFilter, OversizedHeads};
 pub use pages::{LabelPage, PAGE_BYTES, TaskPage, UuidPage};
 
 /// Selects timers of one kind, in the order in which they are due.
@@ -118,10 +118,15 @@ pub trait View {
     /// whether they admit this task.
     fn first_ready(&self, queue: &str, state: &str) -> Result<Option<Arc<Task>>>;
 
-    /// The first waiting task that a limit counts at a key, whether or not the key has capacity for it. Skips nested
-    /// keys that have no capacity themselves. For a limit without keys, it may search only the first
+    /// The first waiting task that a limit counts at a key in the selected lanes, whether or not the key has capacity for it.
+    /// Skips nested keys that have no capacity themselves. For a limit without keys, it may search only the first
     /// [`MAX_SEARCHED_LANES`](crate::store::limit_capacity::MAX_SEARCHED_LANES).
-    fn first_at_key(&self, limit: &Limit, key: &str) -> Result<Option<Arc<Task>>>;
+    fn first_at_key(
+        &self,
+        limit: &Limit,
+        key: &str,
+        is_searched: LaneFilter<'_>,
+    ) -> Result<Option<Arc<Task>>>;
 
     /// The first task in the lanes of a queue and state, or the next one after a position, ignoring limits.
     fn next_waiting(

@@ -35,12 +35,16 @@ impl VirtualClock<'_> {
     }
 }
 
-/// The limit whose units the groups of a fair queue share equally: its oldest quota with a period and without keys.
-pub fn shared_quota<'a>(view: &'a (impl View + ?Sized), queue: &str) -> Option<&'a Limit> {
+/// The limit whose units the groups of a fair queue share equally in a stage: its oldest quota with a period and without keys.
+pub fn shared_quota<'a>(
+    view: &'a (impl View + ?Sized),
+    queue: &str,
+    stage: &str,
+) -> Option<&'a Limit> {
     if !view.has(version::FAIR_QUEUES) {
         return None;
     }
-    let limits = view.controls().limits().for_queue(queue);
+    let limits = view.controls().limits().for_stage(queue, stage);
     let quotas = limits
         .filter(|limit| limit.is_shared() && limit.kept.per_s > 0 && !limit.kept.unit.is_empty());
     let number = quotas.map(|limit| limit.kept.number).min()?;

@@ -55,11 +55,15 @@ fn requirement(kind: &Kind) -> Option<(&'static str, Gate)> {
             "the logs are deleted, but erasing the tasks' errors",
             version::ERROR_DELETION,
         )),
+        Kind::SetLimit(set) if !set.stage.is_empty() => {
+            Some(("a limit with a stage", version::STAGE_LIMITS))
+        }
         Kind::SetLimit(set) => {
             let mut keys = set.amounts.keys().chain(set.tiers.keys());
             keys.any(is_missing).then_some(missing_key)
         }
         Kind::PauseLimit(pause) => is_missing(&pause.key).then_some(missing_key),
+        Kind::SetQueue(set) if set.stage.is_some() => Some(("stage", version::STAGE_SETTINGS)),
         Kind::SetQueue(set) => SCALARS
             .iter()
             .filter(|setting| setting.command.get(set).unwrap_or(0) != 0)
@@ -73,6 +77,28 @@ fn requirement(kind: &Kind) -> Option<(&'static str, Gate)> {
 mod tests {
     use super::*;
     use crate::proto::durable::SetQueue;
+
+    #[test]
+    fn stage_settings_require_their_version() {
+        let set = SetQueue {
+            stage: Some(Default::default()),
+            ..SetQueue::default()
+        };
+        let required = requirement(&Kind::SetQueue(set));
+        assert_eq!(required.map(|(_, gate)| gate.since), Some(11));
+    }
+
+    #[test]
+    fn limit_requires_version_11_only_with_a_stage() {
+        let required = |stage: &str| {
+            let set = crate::proto::durable::SetLimit {
+                stage: stage.into(),
+                ..Default::default()
+            };
+            requirement(&Kind::SetLimit(set)).map(|(_, gate)| gate.since)
+        };
+        assert_eq!([required(""), required("paid")], [None, Some(11)]);
+    }
 
     #[test]
     fn queue_setting_requires_its_version_unless_it_has_its_default() {

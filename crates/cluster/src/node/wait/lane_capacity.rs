@@ -89,7 +89,7 @@ fn shared_limit_capacity(
     state: &str,
     now: Now,
 ) -> Result<Vec<(u64, u64)>, StoreError> {
-    let limits = view.controls().limits().for_queue(queue);
+    let limits = view.controls().limits().for_stage(queue, state);
     let limits = limits.filter(|limit| limit.depth() == 0 && limit.kept.queues.len() != 1);
     // Lanes are woken in name order, so sharing wakeups would give most of a rate limit to the first fair queue.
     let is_fair = view.controls().fair_queues().contains(queue);

@@ -96,6 +96,7 @@ pub(crate) fn begun_by(view: &impl View, change: &Change) -> Option<Change> {
         },
         worker_id,
         is_keyless,
+        stage: before.extras.limited_stage.to_string(),
         is_overrun: after.extras.exceeded_time_limit_s(before.attempt) > 0,
     };
     // A client may reuse the uuid of a task that was purged during its hold.

@@ -27,7 +27,16 @@ pub(crate) fn applicable_limits<'a>(
     view: &'a (impl View + ?Sized),
     task: &'a Task,
 ) -> impl Iterator<Item = (&'a Limit, &'a str)> {
-    let limits = view.controls().limits().for_queue(&task.queue);
+    limits_in_stage(view, task, task.limited_stage())
+}
+
+/// Like [`applicable_limits`], as if the task were in this stage.
+pub(crate) fn limits_in_stage<'a>(
+    view: &'a (impl View + ?Sized),
+    task: &'a Task,
+    stage: &'a str,
+) -> impl Iterator<Item = (&'a Limit, &'a str)> {
+    let limits = view.controls().limits().for_stage(&task.queue, stage);
     limits.filter_map(|limit| Some((&**limit, limit.key_of(&task.extras.group)?)))
 }
 

@@ -46,7 +46,7 @@ pub(super) fn charge_claim(
     let Some((group, weight)) = weighted_group(view, task) else {
         return Ok(Vec::new());
     };
-    let step = match shared_quota(view, &task.queue) {
+    let step = match shared_quota(view, &task.queue, task.limited_stage()) {
         Some(quota) => step_for(quota, quota.cost_of(task.costs())).div_ceil(weight),
         None => STEP / weight,
     };
@@ -77,9 +77,10 @@ pub(super) fn charge_usage(
     task: &Task,
     used: impl Fn(&str) -> Option<u64>,
 ) -> Result<Vec<Change>, StoreError> {
-    let (Some((group, weight)), Some(quota)) =
-        (weighted_group(view, task), shared_quota(view, &task.queue))
-    else {
+    let (Some((group, weight)), Some(quota)) = (
+        weighted_group(view, task),
+        shared_quota(view, &task.queue, task.limited_stage()),
+    ) else {
         return Ok(Vec::new());
     };
     let declared = quota.cost_of(task.costs());

@@ -146,7 +146,7 @@ fn contested_limits<'a>(view: &'a (impl View + ?Sized), task: &Task) -> Vec<&'a 
     let limits = view
         .controls()
         .limits()
-        .for_queue(&task.queue)
+        .for_stage(&task.queue, &task.current_state)
         .map(|limit| &**limit);
     let limits = limits.filter(|limit| limit.is_shared() && limit.cost_of(task.costs()) > 0);
     limits
@@ -158,6 +158,10 @@ fn contested_limits<'a>(view: &'a (impl View + ?Sized), task: &Task) -> Vec<&'a 
 fn usage(view: &(impl View + ?Sized), limit: &Limit, queue: &str) -> Result<((u64, u64), Turn)> {
     let share = VirtualClock::Share(limit.kept.number, queue).load(view)?;
     let load = match limit.kept.per_s == 0 && limit.kept.unit.is_empty() {
+        true if limit.has_stage() => {
+            let groups = view.counts().running_in_stage(queue, &limit.kept.stage, "");
+            groups.map(|(_, attempts)| attempts).sum()
+        }
         true => view.counts().in_flight(queue),
         false => 0,
     };
@@ -271,7 +275,10 @@ fn rivals<'a>(view: &'a (impl View + ?Sized), now: Now, task: &Task) -> Result<V
 /// The numbers of the limits without keys that have no capacity for a task.
 fn blocking_limits(view: &(impl View + ?Sized), now: Now, task: &Task) -> Result<Vec<u64>> {
     let mut numbers = Vec::new();
-    let limits = view.controls().limits().for_queue(&task.queue);
+    let limits = view
+        .controls()
+        .limits()
+        .for_stage(&task.queue, &task.current_state);
     for limit in limits.filter(|limit| limit.depth() == 0) {
         if !limit_capacity::of_limit(view, limit, "", task.costs(), now.steady_ns)?.is_available() {
             numbers.push(limit.kept.number);

@@ -21,5 +21,6 @@ pub(super) mod set_limit;
 pub(super) mod set_queue;
 mod set_stage;
 pub mod setting_limits;
+pub(crate) mod stage_attempts;
 pub mod stage_order;
 pub mod uncounted;

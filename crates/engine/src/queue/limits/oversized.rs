@@ -38,7 +38,7 @@ pub(crate) fn movable(
     (queue, state): (&str, &str),
     now: Now,
 ) -> Result<Vec<Arc<Task>>, StoreError> {
-    let mut limits = view.controls().limits().for_queue(queue);
+    let mut limits = view.controls().limits().for_stage(queue, state);
     // While a review blocks claims, the offer trees of the nodes may differ.
     let applies = (limits.any(|limit| !limit.kept.unit.is_empty())
         || view.controls().pauses_functions(queue))

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::consumption::applicable_limits;
+use super::consumption::limits_in_stage;
 use crate::store::rows::{StepTotals, Task, TaskCondition};
 use crate::store::{Change, StoreError, View, limit_capacity};
 use crate::version;
@@ -73,7 +73,8 @@ pub(crate) fn refund(view: &impl View, uuid: Uuid) -> Result<Vec<Change>, StoreE
     let estimated = take(&mut charged.estimated);
 
     let mut changes = Vec::new();
-    for (limit, key) in applicable_limits(view, &before) {
+    // The task may have been moved since its estimate was charged.
+    for (limit, key) in limits_in_stage(view, &before, &before.extras.limited_stage) {
         let Some(units) = estimated.get(&limit.kept.unit) else {
             continue;
         };

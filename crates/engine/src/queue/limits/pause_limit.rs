@@ -1,6 +1,6 @@
 //! Pause limit: temporarily blocks claims of the tasks that a limit covers, for one key or for all keys.
 
-use super::consumption::applicable_limits;
+use super::consumption::limits_in_stage;
 use super::set_limit::is_within;
 use crate::now::Now;
 use crate::proto::durable::{self, LimitKey, LimitPause, PauseLimit};
@@ -87,7 +87,7 @@ pub(crate) fn pause_for_task(
     reason: &str,
 ) -> Result<Vec<Change>, StoreError> {
     let mut changes = Vec::new();
-    for (limit, key) in applicable_limits(view, task) {
+    for (limit, key) in limits_in_stage(view, task, task.stage()) {
         if names.iter().any(|name| *name == *limit.name) {
             let pause = new_pause(now, pause_s, reason);
             changes.extend(pause_key(view, limit, key, pause)?);

@@ -223,8 +223,9 @@ pub(crate) fn check_costs(
     costs: Option<&Costs>,
 ) -> Result<(), Rejection> {
     let key = &task.extras.group;
-    let never_has =
-        costs.and_then(|costs| limit_capacity::find_exceeded_limit(view, &task.queue, key, costs));
+    let never_has = costs.and_then(|costs| {
+        limit_capacity::find_exceeded_limit(view, (&*task.queue, &**task.stage()), key, costs)
+    });
     let Some((limit, amount)) = never_has else {
         return Ok(());
     };

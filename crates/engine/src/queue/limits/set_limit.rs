@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::grouping::needs_padding;
+use super::stage_attempts;
 use crate::proto::durable::{self, Regrouping, SetLimit};
 use crate::queue::base::document;
 use crate::queue::base::step::{Step, reject};
@@ -20,10 +21,13 @@ use crate::version;
 
 /// The maximum number of limits. All limits are kept in memory.
 const MAX_LIMITS: usize = 1000;
-/// The maximum number of limits that apply to one queue. Each claim checks all of them.
+/// The maximum number of limits that apply to one stage of a queue, with those of the whole queue. Each claim checks all of them.
 const MAX_LIMITS_PER_QUEUE: usize = 8;
 
-pub(crate) fn step(view: &impl View, set: SetLimit) -> Result<Step, StoreError> {
+pub(crate) fn step(view: &impl View, mut set: SetLimit) -> Result<Step, StoreError> {
+    if !view.has(version::STAGE_LIMITS) {
+        set.stage.clear();
+    }
     let limits = view.controls().limits();
     let known = limits.get(&set.name).cloned();
     let done = |is_known, changes| Ok((Outcome::Limit { is_known }, changes));
@@ -52,7 +56,7 @@ pub(crate) fn step(view: &impl View, set: SetLimit) -> Result<Step, StoreError> 
     if let Err(refusal) = check_amounts(view, &name, &after) {
         return Ok(reject(refusal));
     }
-    let mut changes = Vec::new();
+    let mut changes = stage_attempts::mark_for_limit(view, known.as_deref(), &after)?;
     if known.is_none() {
         let last = durable::Limit {
             number: after.number,
@@ -109,6 +113,7 @@ fn update_limit(
             changes_queues && !view.has(version::LIMIT_QUEUE_CHANGES),
         ),
         ("by", !set.by.is_empty() && set.by != kept.by),
+        ("stage", !set.stage.is_empty() && set.stage != kept.stage),
         ("unit", !set.unit.is_empty() && set.unit != kept.unit),
         ("per", set.per_s != 0 && set.per_s != kept.per_s),
     ];
@@ -121,7 +126,7 @@ fn update_limit(
     let mut after = kept.clone();
     if changes_queues {
         for queue in queues.iter().filter(|queue| !known.covers(queue)) {
-            check_added_queue(view.controls(), queue, &kept.by)?;
+            check_added_queue(view.controls(), queue, kept)?;
         }
         after.queues = queues;
     }
@@ -165,16 +170,47 @@ fn too_many(what: &str, limit: usize) -> Rejection {
     }
 }
 
-/// Whether one more limit without keys can be created for a queue.
-pub(super) fn can_add(limits: &Limits, queue: &str) -> bool {
-    limits.len() < MAX_LIMITS && limits.for_queue(queue).count() < MAX_LIMITS_PER_QUEUE
+/// The rejection of a limit for which [`can_add`] is false.
+pub(super) fn reached_maximum(limits: &Limits, stage: &str) -> Rejection {
+    match stage {
+        _ if limits.len() >= MAX_LIMITS => too_many("limits", MAX_LIMITS),
+        "" => too_many("limits per queue", MAX_LIMITS_PER_QUEUE),
+        _ => too_many("limits per stage", MAX_LIMITS_PER_QUEUE),
+    }
 }
 
-/// Checks that a queue can have one more limit with these keys.
-fn check_added_queue(controls: &Controls, queue: &str, by: &[String]) -> Result<(), Rejection> {
-    if controls.limits().for_queue(queue).count() >= MAX_LIMITS_PER_QUEUE {
-        return Err(too_many("limits per queue", MAX_LIMITS_PER_QUEUE));
+/// Whether one more limit without keys can be created for a stage, or for the whole queue if the stage is empty.
+pub(super) fn can_add(limits: &Limits, queue: &str, stage: &str) -> bool {
+    limits.len() < MAX_LIMITS && count_applicable(limits, queue, stage) < MAX_LIMITS_PER_QUEUE
+}
+
+/// The number of limits that apply to a stage. A limit of the whole queue adds to all stages, so for an empty stage, the one
+/// with the most limits counts.
+fn count_applicable(limits: &Limits, queue: &str, stage: &str) -> usize {
+    let stages = limits
+        .for_queue(queue)
+        .map(|limit| limit.kept.stage.as_str());
+    let stages: BTreeSet<&str> = stages.filter(|_| stage.is_empty()).chain([stage]).collect();
+    let counts = stages
+        .into_iter()
+        .map(|stage| limits.for_stage(queue, stage).count());
+    counts.max().unwrap_or(0)
+}
+
+/// Checks that a queue can have one more limit with this stage and these keys.
+fn check_added_queue(
+    controls: &Controls,
+    queue: &str,
+    limit: &durable::Limit,
+) -> Result<(), Rejection> {
+    if count_applicable(controls.limits(), queue, &limit.stage) >= MAX_LIMITS_PER_QUEUE {
+        let what = match limit.stage.as_str() {
+            "" => "limits per queue",
+            _ => "limits per stage",
+        };
+        return Err(too_many(what, MAX_LIMITS_PER_QUEUE));
     }
+    let by = limit.by.as_slice();
     check_key_prefixes(queue, controls.key_lists(queue).chain([by]), "by")
 }
 
@@ -196,10 +232,17 @@ fn create_limit(view: &impl View, set: SetLimit) -> Result<(Name, durable::Limit
     if limits.len() >= MAX_LIMITS {
         return Err(too_many("limits", MAX_LIMITS));
     }
+    if !set.stage.is_empty() && set.queues.is_empty() {
+        return Err(Rejection::Requires {
+            field: "stage".into(),
+            required: "queues".into(),
+        });
+    }
     let name = Name::from(set.name.as_str());
     let mut after = durable::Limit {
         number: limits.next_number(),
         queues: sorted_queues(&set),
+        stage: set.stage.clone(),
         by: set.by.clone(),
         unit: set.unit.clone(),
         per_s: set.per_s,
@@ -207,7 +250,7 @@ fn create_limit(view: &impl View, set: SetLimit) -> Result<(Name, durable::Limit
     };
     set_capacity(&mut after, set)?;
     for queue in affected_queues(controls, &after.queues) {
-        check_added_queue(controls, &queue, &after.by)?;
+        check_added_queue(controls, &queue, &after)?;
     }
     let named = Limit::new(Name::default(), after);
     let mut queues = view.counts().queues().iter().map(|(queue, _)| queue);

@@ -38,8 +38,9 @@ pub fn must_yield(
             && !awaits_other_limit(view, now, task, &first)?
         {
             // Counting only those that come earlier would take a scan.
-            earlier += view.claimable(&task.queue, state);
-            if shared_capacity(view, now, task, &first)? <= earlier {
+            let own = stage_capacity(view, now, &first)?;
+            earlier += view.claimable(&task.queue, state).min(own);
+            if own > 0 && shared_capacity(view, now, task, &first)? <= earlier {
                 return Ok(true);
             }
         }
@@ -47,7 +48,14 @@ pub fn must_yield(
     Ok(false)
 }
 
-/// Whether the rival waits for a limit that this task doesn't use, such as a spent quota, so that yielding gains nothing.
+/// For how many claims like this one the stage's own limits without a key have capacity.
+fn stage_capacity(view: &(impl View + ?Sized), now: Now, task: &Task) -> Result<u64, StoreError> {
+    let now_ns = now.at_least(view.header().now).steady_ns;
+    let lane = (&task.queue, &*task.current_state);
+    Ok(limit_capacity::of_stage(view, lane, "", task.costs(), now_ns)?.tasks)
+}
+
+/// Whether the rival waits for a limit of the queue that this task doesn't use, such as a spent quota, so that yielding gains nothing.
 fn awaits_other_limit(
     view: &(impl View + ?Sized),
     now: Now,
@@ -55,7 +63,7 @@ fn awaits_other_limit(
     rival: &Task,
 ) -> Result<bool, StoreError> {
     let now_ns = now.at_least(view.header().now).steady_ns;
-    for limit in view.controls().limits().for_queue(&task.queue) {
+    for limit in view.controls().limits().for_stage(&task.queue, "") {
         if limit.depth() == 0
             && limit.is_enforced()
             && limit.cost_of(task.costs()) == 0
@@ -83,7 +91,7 @@ fn shared_capacity(
         };
         let capacity = |task: &Task| {
             let lane = (&task.queue, &*task.current_state);
-            limit_capacity::at_key(view, lane, key, task.costs(), now_ns).map(|it| it.tasks)
+            limit_capacity::shared_at_key(view, lane, key, task.costs(), now_ns).map(|it| it.tasks)
         };
         // A task that costs nothing takes nothing from its rival.
         match capacity(task)? {

@@ -41,7 +41,8 @@ pub(super) fn record_claim(view: &impl View, task: &Task) -> Result<Vec<Change>,
     if !view.has(version::UNCOUNTED_CLAIMS) {
         return Ok(changes);
     }
-    for limit in view.controls().limits().for_queue(&task.queue) {
+    let limits = view.controls().limits();
+    for limit in limits.for_stage(&task.queue, &task.current_state) {
         let (no_key, no_cost) = (lacks_key(limit, task), lacks_cost(limit, task));
         if limit.is_enforced() && (no_key || no_cost) {
             let mut claims = load(view, limit)?;

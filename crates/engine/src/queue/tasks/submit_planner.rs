@@ -17,8 +17,8 @@ use crate::store::rows::{
     IndexEntry, Label, Link, LinkKey, Name, SubmitOrder, Task, TaskList, Timer,
 };
 use crate::store::{
-    AdmissibleCount, Change, LabelPage, Ledger, OversizedHeads, StoreError, TaskPage, TimerRange,
-    UuidPage, View,
+    AdmissibleCount, Change, LabelPage, LaneFilter, Ledger, OversizedHeads, StoreError, TaskPage,
+    TimerRange, UuidPage, View,
 };
 
 type Result<T> = std::result::Result<T, StoreError>;
@@ -296,8 +296,13 @@ impl<V: View> View for SubmitPlanner<'_, V> {
         self.view.expiring_row(key)
     }
 
-    fn first_at_key(&self, limit: &Limit, key: &str) -> Result<Option<Arc<Task>>> {
-        self.view.first_at_key(limit, key)
+    fn first_at_key(
+        &self,
+        limit: &Limit,
+        key: &str,
+        is_searched: LaneFilter<'_>,
+    ) -> Result<Option<Arc<Task>>> {
+        self.view.first_at_key(limit, key, is_searched)
     }
 
     fn next_expiring_row(&self, after: &str) -> Result<Option<(Name, ExpiringRow)>> {

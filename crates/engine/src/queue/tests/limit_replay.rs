@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use uuid::Uuid;
 
 use super::two_stores::TwoStores;
 use super::{bytes_of, submit, uuid_of};
@@ -72,9 +73,36 @@ const BEGIN_NS: i64 = 1_000_000_000;
 
 struct Replay {
     both: TwoStores,
+    /// The stage of the limits that name their queues.
+    stage: &'static str,
+    /// The task that each claim got.
+    claimed: Vec<Option<Uuid>>,
 }
 
+/// The cluster version whose rules the model has.
+const MODEL_VERSION: u32 = 4;
+
 impl Replay {
+    fn run(history: &str, number: usize, version: u32, stage: &'static str) -> Vec<Option<Uuid>> {
+        let mut replay = Self {
+            both: TwoStores::at_version(Now::from_ns(BEGIN_NS), version),
+            stage,
+            claimed: Vec::new(),
+        };
+        let steps: Vec<Step> = serde_json::from_str(history).unwrap();
+        for (at, step) in steps.into_iter().enumerate() {
+            let shown = format!("{step:?}");
+            let done = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| replay.step(step)));
+            assert!(done.is_ok(), "history {number}, step {at}: {shown}");
+        }
+        replay.both.store().lock().check().unwrap();
+        replay.claimed
+    }
+
+    fn has_model_rules(&self) -> bool {
+        self.both.memory.header().version == MODEL_VERSION
+    }
+
     fn apply(&mut self, kind: Kind) -> Outcome {
         self.both.apply(kind)
     }
@@ -104,8 +132,10 @@ impl Replay {
                 amounts,
             } => {
                 let amount = Some(amount);
+                let stage = if queues.is_empty() { "" } else { self.stage };
                 let set = SetLimit {
                     name,
+                    stage: stage.into(),
                     queues,
                     by,
                     unit,
@@ -179,11 +209,10 @@ impl Replay {
                     ..submit(&name)
                 };
                 let outcome = self.apply(Kind::Submit(task));
-                assert_eq!(
-                    matches!(outcome, Outcome::Refused(_)),
-                    refused,
-                    "{outcome:?}"
-                );
+                if self.has_model_rules() {
+                    let is_refused = matches!(outcome, Outcome::Refused(_));
+                    assert_eq!(is_refused, refused, "{outcome:?}");
+                }
             }
             Step::Claim { queues, got } => self.claim(queues, got),
             Step::Complete { name, used } => {
@@ -229,12 +258,11 @@ impl Replay {
         let Outcome::Task(task) = self.apply(Kind::Claim(claim)) else {
             panic!("a claim returns at most one task");
         };
-        let expected = got.as_deref().map(uuid_of);
-        assert_eq!(
-            task.map(|task| task.uuid),
-            expected,
-            "the model has {got:?}"
-        );
+        let uuid = task.map(|task| task.uuid);
+        self.claimed.push(uuid);
+        if self.has_model_rules() {
+            assert_eq!(uuid, got.as_deref().map(uuid_of), "the model has {got:?}");
+        }
     }
 }
 
@@ -251,16 +279,20 @@ fn claims_get_what_the_reference_model_says() {
     let mut count = 0;
     for history in histories.lines() {
         // The histories specify the released rules, which clusters apply until all nodes are upgraded.
-        let both = TwoStores::at_version(Now::from_ns(BEGIN_NS), 4);
-        let mut replay = Replay { both };
-        let steps: Vec<Step> = serde_json::from_str(history).unwrap();
-        for (at, step) in steps.into_iter().enumerate() {
-            let shown = format!("{step:?}");
-            let done = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| replay.step(step)));
-            assert!(done.is_ok(), "history {count}, step {at}: {shown}");
-        }
-        replay.both.store().lock().check().unwrap();
+        Replay::run(history, count, MODEL_VERSION, "");
         count += 1;
     }
     assert!(count > 0, "there are no histories");
+}
+
+#[test]
+fn limits_of_a_queues_only_stage_admit_the_same_claims_as_those_of_the_queue() {
+    let mut claims = 0;
+    for (number, history) in HISTORIES.lines().enumerate().step_by(2) {
+        let [of_queue, of_stage] = ["", "submitted"]
+            .map(|stage| Replay::run(history, number, crate::version::NEWEST, stage));
+        assert_eq!(of_stage, of_queue, "history {number}");
+        claims += of_stage.iter().flatten().count();
+    }
+    assert!(claims > 0, "no claim got a task");
 }

@@ -283,6 +283,26 @@ impl Counts {
             })
     }
 
+    /// The attempts that the limits of a stage count, by group: their total cost in a unit, or their number if it is empty.
+    pub fn running_in_stage(
+        &self,
+        queue: &str,
+        stage: &str,
+        unit: &str,
+    ) -> impl Iterator<Item = (&str, u64)> {
+        let wanted = stage_unit(stage, unit);
+        let units = self.units.get(queue).map(|(_, units)| units);
+        let mut groups = Vec::new();
+        for (lane, count) in units.into_iter().flat_map(|units| units.iter_from(&wanted)) {
+            let (unit, group) = split_lane(lane).unwrap_or((lane, ""));
+            if *unit != *wanted {
+                break;
+            }
+            groups.push((group, count.in_flight));
+        }
+        groups.into_iter()
+    }
+
     /// The dead tasks of a queue that have lost their payload. They also count as delayed.
     pub fn lost_payloads(&self, queue: &str) -> u64 {
         if self.lane(queue, DEAD).delayed == 0 {
@@ -408,6 +428,31 @@ pub(super) const SUSPENDED_UNIT: &str = "\u{18}";
 /// The same for tasks that have lost their payload. Their lane counts them as delayed, although they are dead.
 pub(super) const LOST_PAYLOAD_UNIT: &str = "\u{19}";
 
+/// Takes the place of a unit in the counts of the attempts that a stage's limits count. Their working state can't identify
+/// them, because stages may share it.
+fn stage_unit(stage: &str, unit: &str) -> Name {
+    format!("\u{15}{stage}\u{15}{unit}").into()
+}
+
+/// An attempt's contributions to the counts of its stage: 1 under the empty unit, and each of its costs.
+fn stage_counts(task: &Task) -> impl Iterator<Item = (Name, LaneCount)> {
+    let stage = &task.extras.limited_stage;
+    let is_counted = task.is_in_flight() && !stage.is_empty();
+    let costs = task.costs().filter(|_| is_counted).into_iter();
+    let costs = costs.flat_map(|costs| &costs.most);
+    let costs = costs.map(|(unit, cost)| (unit.as_str(), *cost));
+    let all = costs.chain(is_counted.then_some(("", 1)));
+    all.map(move |(unit, in_flight)| {
+        let count = LaneCount {
+            live: 1,
+            delayed: 0,
+            in_flight,
+        };
+        let lane = lane_name(&stage_unit(stage, unit), &task.extras.group);
+        (lane, count)
+    })
+}
+
 /// A task's contributions to the counts by unit and group.
 fn unit_counts(task: &Task) -> impl Iterator<Item = (Name, LaneCount)> {
     let one = LaneCount {
@@ -430,4 +475,5 @@ fn unit_counts(task: &Task) -> impl Iterator<Item = (Name, LaneCount)> {
         .then_some((LOST_PAYLOAD_UNIT, one));
     let all = costs.chain(retry).chain(suspended).chain(lost);
     all.map(|(unit, count)| (lane_name(&unit.into(), &task.extras.group), count))
+        .chain(stage_counts(task))
 }

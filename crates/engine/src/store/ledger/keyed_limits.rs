@@ -64,6 +64,16 @@ impl Limit {
         self.kept.queues.is_empty() || self.kept.queues.iter().any(|name| name == queue)
     }
 
+    /// Whether it applies to one stage, and not to its queues as a whole.
+    pub fn has_stage(&self) -> bool {
+        !self.kept.stage.is_empty()
+    }
+
+    /// Whether it counts the claims from a stage of its queues.
+    pub fn covers_stage(&self, stage: &str) -> bool {
+        !self.has_stage() || self.kept.stage == stage
+    }
+
     /// Whether the limit is enforced, which requires that tasks have been grouped by its keys.
     pub fn is_enforced(&self) -> bool {
         self.kept.preparing.is_none()
@@ -172,6 +182,8 @@ pub struct Limits {
     by_number: HashMap<u64, Arc<Limit>>,
     /// The enforced limits with keys that are or were paused as a whole, and the steady time at which that pause ends.
     pause_ends: Vec<(i64, Arc<Limit>)>,
+    /// Whether any limit has a stage.
+    has_stages: bool,
     /// The last assigned limit number.
     last_number: u64,
 }
@@ -207,13 +219,27 @@ impl Limits {
         self.last_number + 1
     }
 
-    /// The limits that count tasks of a queue. Costs nothing if there are none.
+    /// The limits that count tasks of a queue, in any stage. Costs nothing if there are none.
     pub fn for_queue(&self, queue: &str) -> impl Iterator<Item = &Arc<Limit>> {
         let named = match self.by_queue.is_empty() {
             true => None,
             false => self.by_queue.get(queue),
         };
         self.everywhere.iter().chain(named.into_iter().flatten())
+    }
+
+    /// The limits that count the claims from a stage: its own, and those of the whole queue. An empty stage selects only the
+    /// latter.
+    pub fn for_stage(&self, queue: &str, stage: &str) -> impl Iterator<Item = &Arc<Limit>> {
+        self.for_queue(queue)
+            .filter(move |limit| limit.covers_stage(stage))
+    }
+
+    /// The limits that apply only to this stage. Costs nothing if no limit has a stage.
+    pub fn only_for_stage(&self, queue: &str, stage: &str) -> impl Iterator<Item = &Arc<Limit>> {
+        let named = self.has_stages.then(|| self.by_queue.get(queue)).flatten();
+        let named = named.into_iter().flatten();
+        named.filter(move |limit| limit.has_stage() && limit.covers_stage(stage))
     }
 
     /// All queues that limits name.
@@ -228,7 +254,7 @@ impl Limits {
     }
 
     /// Applies a document change. Returns the limit before and after, unless both admit the same claims.
-    pub(super) fn apply(
+    pub(crate) fn apply(
         &mut self,
         name: &Name,
         after: Option<durable::Limit>,
@@ -254,6 +280,7 @@ impl Limits {
         self.everywhere.clear();
         self.by_number.clear();
         self.pause_ends.clear();
+        self.has_stages = self.by_name.values().any(|limit| limit.has_stage());
         for limit in self.by_name.values() {
             self.by_number.insert(limit.kept.number, limit.clone());
             if let Some(pause) = &limit.kept.pause

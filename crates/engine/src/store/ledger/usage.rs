@@ -32,6 +32,9 @@ pub struct KeyUsage {
 
 impl KeyUsage {
     fn of_task(task: &Task, limit: Option<&Limit>) -> Self {
+        if let Some(limit) = limit.filter(|limit| limit.has_stage()) {
+            return Self::in_stage(task, limit);
+        }
         let condition = task.condition();
         let is_held = task.is_in_flight();
         Self {
@@ -46,6 +49,27 @@ impl KeyUsage {
             retries: task.waits_for_retry().into(),
             holders: (condition == TaskCondition::Claimable && task.is_in_holder_lane()).into(),
             dead: matches!(condition, TaskCondition::Dead { .. }).into(),
+        }
+    }
+
+    /// The usage of a stage's limit, which has only running and claimable tasks.
+    fn in_stage(task: &Task, limit: &Limit) -> Self {
+        match task.condition() {
+            _ if !limit.covers_stage(task.limited_stage()) => Self::default(),
+            _ if task.is_in_flight() => Self {
+                in_flight: 1,
+                reserved: limit.cost_of(task.costs()),
+                ..Self::default()
+            },
+            TaskCondition::Claimable => Self::claimable(1),
+            _ => Self::default(),
+        }
+    }
+
+    fn claimable(waiting: u64) -> Self {
+        Self {
+            waiting,
+            ..Self::default()
         }
     }
 
@@ -299,6 +323,36 @@ impl Usage {
         sum.update(|sum| sum.add(more));
     }
 
+    /// Adds the usage of the tasks in a limit's stage.
+    fn add_stage(&mut self, counts: &Counts, queue: &str, limit: &Limit) {
+        let scope = || (UsageScope::Limit(limit.kept.number), limit.depth());
+        let stage = limit.kept.stage.as_str();
+        let waiting = |lane: LaneCount| KeyUsage::of_lane(stage, lane).waiting;
+        let mut ungrouped = waiting(counts.lane(queue, stage));
+        let groups = counts.groups().queue(queue).into_iter();
+        let lanes = groups.flat_map(|groups| groups.lanes());
+        for (_, group, lane) in lanes.filter(|(state, ..)| ***state == *stage) {
+            ungrouped = ungrouped.saturating_sub(waiting(lane));
+            self.add(scope(), group, KeyUsage::claimable(waiting(lane)));
+        }
+        self.add(scope(), &Name::default(), KeyUsage::claimable(ungrouped));
+
+        for (group, in_flight) in counts.running_in_stage(queue, stage, "") {
+            let sum = KeyUsage {
+                in_flight,
+                ..KeyUsage::default()
+            };
+            self.add(scope(), &group.into(), sum);
+        }
+        for (group, reserved) in counts.running_in_stage(queue, stage, &limit.kept.unit) {
+            let sum = KeyUsage {
+                reserved,
+                ..KeyUsage::default()
+            };
+            self.add(scope(), &group.into(), sum);
+        }
+    }
+
     /// Adds the usage of a queue's tasks.
     fn add_queue(
         &mut self,
@@ -306,6 +360,9 @@ impl Usage {
         queue: &Name,
         (measure, depth, limit): (UsageScope, usize, Option<&Limit>),
     ) {
+        if let Some(limit) = limit.filter(|limit| limit.has_stage()) {
+            return self.add_stage(counts, queue, limit);
+        }
         let unit = limit.map_or("", |limit| &limit.kept.unit);
         // A limit on units counts the cost of its tasks, not their number.
         let plain = |sum: KeyUsage| match unit {
@@ -376,7 +433,9 @@ fn usage_of_hold(controls: &Controls, hold: &Hold) -> Vec<((UsageScope, usize), 
         return Vec::new();
     }
     let queue = Name::from(hold.queue.as_str());
-    let measures = controls.measures(&queue);
+    let measures = controls
+        .measures(&queue)
+        .filter(|(.., limit)| limit.is_none_or(|limit| limit.covers_stage(&hold.stage)));
     let counted =
         measures.map(|(measure, depth, limit)| ((measure, depth), KeyUsage::of_hold(hold, limit)));
     counted.collect()

@@ -17,8 +17,8 @@ use crate::store::rows::{
     Label, Link, LinkKey, Name, Position, SubmitOrder, Task, TaskList, Timer,
 };
 use crate::store::{
-    AdmissibleCount, Change, LabelPage, OversizedHeads, StoreError, TaskPage, TimerRange, UuidPage,
-    View, ViewMut,
+    AdmissibleCount, Change, LabelPage, LaneFilter, OversizedHeads, StoreError, TaskPage,
+    TimerRange, UuidPage, View, ViewMut,
 };
 
 type Ready = BTreeMap<ClaimOrder, Arc<Task>>;
@@ -391,8 +391,13 @@ impl View for MemoryStore {
         ))
     }
 
-    fn first_at_key(&self, limit: &Limit, key: &str) -> Result<Option<Arc<Task>>> {
-        reference_scheduler::first_at_key(self, limit, key)
+    fn first_at_key(
+        &self,
+        limit: &Limit,
+        key: &str,
+        is_searched: LaneFilter<'_>,
+    ) -> Result<Option<Arc<Task>>> {
+        reference_scheduler::first_at_key(self, limit, key, is_searched)
     }
 
     fn next_expiring_row(&self, after: &str) -> Result<Option<(Name, ExpiringRow)>> {

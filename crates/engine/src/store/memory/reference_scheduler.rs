@@ -11,13 +11,17 @@ use crate::store::keyed_limits::Limit;
 use crate::store::limit_capacity;
 use crate::store::reserved::SEPARATOR;
 use crate::store::rows::{ClaimOrder, DEAD, Task, TaskCondition, VirtualClock, group_key};
-use crate::store::view::{AdmissibleCount, OversizedHeads, View};
+use crate::store::view::{AdmissibleCount, LaneFilter, OversizedHeads, View};
 use crate::store::virtual_time::shared_quota;
 
 /// The next task to be claimed from a queue and state, ignoring limits without a key.
 pub fn first_ready(store: &MemoryStore, queue: &str, state: &str) -> Result<Option<Arc<Task>>> {
     let tasks: Vec<&Arc<Task>> = unexpired(store, queue, state).collect();
-    let rules = Rules { store, queue };
+    let rules = Rules {
+        store,
+        queue,
+        state,
+    };
     match rules.is_unrestricted() {
         true => Ok(tasks.first().map(|task| (*task).clone())),
         false => Ok(rules.best("", &tasks)?.cloned()),
@@ -27,7 +31,11 @@ pub fn first_ready(store: &MemoryStore, queue: &str, state: &str) -> Result<Opti
 /// The number of admissible tasks. If a limit counts units, this is only 0 or 1, for whether any task fits.
 pub fn admissible(store: &MemoryStore, queue: &str, state: &str) -> AdmissibleCount {
     let tasks: Vec<&Arc<Task>> = unexpired(store, queue, state).collect();
-    let rules = Rules { store, queue };
+    let rules = Rules {
+        store,
+        queue,
+        state,
+    };
     if rules.is_unrestricted() {
         return (tasks.len() as u64).into();
     }
@@ -40,13 +48,23 @@ pub fn admissible(store: &MemoryStore, queue: &str, state: &str) -> AdmissibleCo
 }
 
 /// The first task at a limit's key, whether or not the key has capacity for it.
-pub fn first_at_key(store: &MemoryStore, limit: &Limit, key: &str) -> Result<Option<Arc<Task>>> {
+pub fn first_at_key(
+    store: &MemoryStore,
+    limit: &Limit,
+    key: &str,
+    is_searched: LaneFilter<'_>,
+) -> Result<Option<Arc<Task>>> {
     let mut found: Vec<Arc<Task>> = Vec::new();
     for (queue, counts) in store.counts().queues().iter() {
-        let rules = Rules { store, queue };
         let states = counts.states.iter().filter(|(state, _)| ***state != *DEAD);
         let states = states.filter(|(state, _)| !store.controls().is_state_paused(queue, state));
-        for (state, _) in states.filter(|_| limit.covers(queue)) {
+        let states = states.filter(|(state, _)| limit.covers(queue) && limit.covers_stage(state));
+        for (state, _) in states.filter(|(state, _)| is_searched(queue, state)) {
+            let rules = Rules {
+                store,
+                queue,
+                state,
+            };
             let tasks = unexpired(store, queue, state).filter(|task| has_key_prefix(task, key));
             let (here, inside) = partition_by_key(key, &tasks.collect::<Vec<_>>());
             found.extend(
@@ -83,7 +101,11 @@ pub fn oversized_heads(
     state: &str,
     which: OversizedHeads<'_>,
 ) -> Vec<Arc<Task>> {
-    let rules = Rules { store, queue };
+    let rules = Rules {
+        store,
+        queue,
+        state,
+    };
     let control = store.controls().get(queue);
     let heads = heads(unexpired(store, queue, state).collect());
     let heads = heads.filter(|head| match which {
@@ -119,6 +141,7 @@ fn unexpired<'a>(
 struct Rules<'a> {
     store: &'a MemoryStore,
     queue: &'a str,
+    state: &'a str,
 }
 
 /// The order between the groups of a queue.
@@ -126,7 +149,10 @@ type Rank = (i64, u64, u64, ClaimOrder);
 
 impl Rules<'_> {
     fn limits(&self) -> impl Iterator<Item = &Arc<Limit>> {
-        self.store.controls().limits().for_queue(self.queue)
+        self.store
+            .controls()
+            .limits()
+            .for_stage(self.queue, self.state)
     }
 
     fn settings(&self) -> Option<&QueueSettings> {
@@ -135,7 +161,13 @@ impl Rules<'_> {
     }
 
     fn is_unrestricted(&self) -> bool {
-        self.limits().next().is_none()
+        // The limits of other stages also divide this one's tasks into groups.
+        self.store
+            .controls()
+            .limits()
+            .for_queue(self.queue)
+            .next()
+            .is_none()
             && !self.store.controls().pauses_functions(self.queue)
             && self
                 .settings()
@@ -255,7 +287,10 @@ impl Rules<'_> {
             return Ok(u64::MAX);
         }
         let held = self.live_matching(|other| {
-            other.is_in_flight() && limit.covers(&other.queue) && has_key_prefix(other, key)
+            other.is_in_flight()
+                && limit.covers(&other.queue)
+                && limit.covers_stage(other.limited_stage())
+                && has_key_prefix(other, key)
         });
         let reserved: u64 = match limit.charges_on_claim() {
             true => 0,
@@ -263,7 +298,7 @@ impl Rules<'_> {
         };
         let holds = self
             .holds_at(limit.depth(), key)
-            .filter(|hold| limit.covers(&hold.queue));
+            .filter(|hold| limit.covers(&hold.queue) && limit.covers_stage(&hold.stage));
         let reserved = reserved + holds.map(|hold| limit.cost_of_hold(hold)).sum::<u64>();
         let taken = reserved.saturating_add(limit_capacity::spent(limit, &kept, now_ns));
         let smoothed = limit_capacity::smoothed_capacity(limit, key, cost, (&kept, now_ns));
@@ -310,7 +345,7 @@ impl Rules<'_> {
             .holds_at(1, &ours)
             .filter(|hold| *hold.queue == *self.queue);
         let weight = settings.weights.get(&ours).copied().unwrap_or(1);
-        let load = match shared_quota(self.store, self.queue) {
+        let load = match shared_quota(self.store, self.queue, self.state) {
             Some(_) => 0,
             None => (held.count() + holds.count()) as u64 / weight,
         };

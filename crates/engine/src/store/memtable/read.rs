@@ -21,7 +21,8 @@ use crate::store::rows::{
     IndexEntry, Label, Link, LinkKey, Name, SubmitOrder, Task, TaskList, Timer, lane_name,
 };
 use crate::store::view::{
-    AdmissibleCount, LabelPage, OversizedHeads, PAGE_BYTES, TaskPage, TimerRange, UuidPage, View,
+    AdmissibleCount, LabelPage, LaneFilter, OversizedHeads, PAGE_BYTES, TaskPage, TimerRange,
+    UuidPage, View,
 };
 
 /// Above this number of groups in a lane, a quick scan considers only the first task of each group.
@@ -50,8 +51,8 @@ impl StoreState {
 
 impl StoreState {
     /// Whether a task without a group is neither oversized nor paused.
-    fn may_fit(&self, queue: &str, uuid: Uuid) -> Result<bool> {
-        let mut limits = self.controls().limits().for_queue(queue);
+    fn may_fit(&self, queue: &str, state: &str, uuid: Uuid) -> Result<bool> {
+        let mut limits = self.controls().limits().for_stage(queue, state);
         if !limits.any(|limit| !limit.kept.unit.is_empty())
             && !self.controls().pauses_functions(queue)
         {
@@ -62,7 +63,7 @@ impl StoreState {
         let pause = task
             .as_ref()
             .and_then(|task| self.controls().function_pause(task));
-        Ok(pause.is_none() && limit_capacity::may_fit(self, queue, "", costs))
+        Ok(pause.is_none() && limit_capacity::may_fit(self, (queue, state), "", costs))
     }
 
     /// The first task after a position, ignoring limits.
@@ -198,15 +199,15 @@ impl View for StoreState {
                 return Err(corrupt_lane(queue, state));
             }
             if let Some((place, uuid)) = plain
-                && self.may_fit(queue, uuid)?
+                && self.may_fit(queue, state, uuid)?
             {
-                first = Some((Rank::of(self, queue, "", place)?, uuid));
+                first = Some((Rank::of(self, (queue, state), "", place)?, uuid));
             }
         }
         if in_groups > 0 {
             let grouped = self.offers.first(queue, state);
             let resumed = match self.offers.first_ungrouped(queue, state) {
-                Some((place, uuid)) => Some((Rank::of(self, queue, "", place)?, uuid)),
+                Some((place, uuid)) => Some((Rank::of(self, (queue, state), "", place)?, uuid)),
                 None => None,
             };
             first = first
@@ -254,7 +255,7 @@ impl View for StoreState {
         if matches!(which, OversizedHeads::Movable | OversizedHeads::Under(""))
             && self.claimable(queue, state) > self.counts().groups().claimable(queue, state)
             && let Some((_, uuid)) = ready.first_unexpired(queue, state, upto_ns, self.disk()?)?
-            && !self.may_fit(queue, uuid)?
+            && !self.may_fit(queue, state, uuid)?
         {
             heads.insert(0, uuid);
         }
@@ -323,9 +324,14 @@ impl View for StoreState {
             .get(key, || self.tables.expiring.get(&key.into(), disk))
     }
 
-    fn first_at_key(&self, limit: &Limit, key: &str) -> Result<Option<Arc<Task>>> {
+    fn first_at_key(
+        &self,
+        limit: &Limit,
+        key: &str,
+        is_searched: LaneFilter<'_>,
+    ) -> Result<Option<Arc<Task>>> {
         if limit.depth() > 0 {
-            let first = self.offers.first_at_key(self, limit, key);
+            let first = self.offers.first_at_key(self, limit, key, is_searched);
             return first.map_or(Ok(None), |uuid| self.live(uuid));
         }
         let mut first: Option<Arc<Task>> = None;
@@ -333,6 +339,7 @@ impl View for StoreState {
         for (queue, state) in lanes.take(limit_capacity::MAX_SEARCHED_LANES) {
             if **state != *DEAD && !self.controls().is_state_paused(queue, state) {
                 let found = self.first_ready(queue, state)?;
+                let found = found.filter(|_| is_searched(queue, state));
                 first = first
                     .into_iter()
                     .chain(found)

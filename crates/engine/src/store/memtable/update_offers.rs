@@ -37,6 +37,7 @@ impl StoreState {
                 before.condition() == after.condition()
                     && before.queue == after.queue
                     && before.group() == after.group()
+                    && before.extras.limited_stage == after.extras.limited_stage
                     && before.extras.is_in_order == after.extras.is_in_order
             });
             if is_same {
@@ -58,7 +59,7 @@ impl StoreState {
         self.skip_expired_heads()?;
         self.update_offers(|offers, look| {
             let state = look.state;
-            offers.review_all(look, |queue| shared_quota(state, queue).is_some())
+            offers.review_all(look, |queue| shared_quota(state, queue, "").is_some())
         })
     }
 

@@ -29,6 +29,9 @@ impl From<u64> for AdmissibleCount {
     }
 }
 
+/// Selects lanes by their queue and state.
+pub type LaneFilter<'a> = &'a dyn Fn(&str, &str) -> bool;
+
 /// Selects the tasks of [`View::oversized_heads`](super::View::oversized_heads).
 #[derive(Clone, Copy, Debug)]
 pub enum OversizedHeads<'a> {

@@ -43,7 +43,7 @@ pub fn batch_warnings(node: &Node, outcome: &Outcome) -> Vec<Vec<String>> {
     tasks.map(within_limit).collect()
 }
 
-fn task_warnings(node: &Node, task: &Task, paused: &[String]) -> Vec<String> {
+fn task_warnings(node: &Node, task: &TaskRow, paused: &[String]) -> Vec<String> {
     // Most completions don't need the state's lock.
     if task.costs().is_none() && paused.is_empty() {
         return Vec::new();
@@ -53,8 +53,9 @@ fn task_warnings(node: &Node, task: &Task, paused: &[String]) -> Vec<String> {
     warnings.unwrap_or_default()
 }
 
-fn describe(limits: &Limits, task: &Task, paused: &[String]) -> Vec<String> {
-    let queue = &*task.queue;
+fn describe(limits: &Limits, row: &TaskRow, paused: &[String]) -> Vec<String> {
+    let task: &Task = row;
+    let (queue, stage) = (&*task.queue, &**task.row_stage(row.is_archived()));
     let mut warnings = Vec::new();
     let missing_key = |limit: &Limit| {
         format!(
@@ -65,6 +66,9 @@ fn describe(limits: &Limits, task: &Task, paused: &[String]) -> Vec<String> {
     for name in paused {
         let reason = match limits.get(name).filter(|limit| limit.covers(queue)) {
             None => format!("no limit with this name applies to queue {queue:?}"),
+            Some(limit) if !limit.covers_stage(stage) => {
+                format!("it applies only to stage {:?}", limit.kept.stage)
+            }
             Some(limit) if lacks_key(limit, task) => missing_key(limit),
             Some(_) => continue,
         };
@@ -84,7 +88,7 @@ fn describe(limits: &Limits, task: &Task, paused: &[String]) -> Vec<String> {
                 "no limit of queue {queue:?} counts the unit {unit:?}"
             ));
         }
-        for limit in counting.filter(|limit| limit.is_enforced()) {
+        for limit in counting.filter(|limit| limit.is_enforced() && limit.covers_stage(stage)) {
             let name = &*limit.name;
             if lacks_key(limit, task) {
                 warnings.push(format!(

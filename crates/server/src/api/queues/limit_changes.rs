@@ -172,6 +172,7 @@ pub fn translate_set(request: api::SetLimitRequest) -> CheckResult<durable::SetL
         tiers,
         unlimited_keys,
         unlimited_tiers,
+        stage,
     } = request.limit.unwrap_or_default();
     validate_required_name("limit.name", &name)?;
     validate::queues("limit.queues", &queues)?;
@@ -181,6 +182,7 @@ pub fn translate_set(request: api::SetLimitRequest) -> CheckResult<durable::SetL
             "must not contain an empty name; omit the list to cover all queues",
         );
     }
+    validate::name("limit.stage", &stage)?;
     validate_keys("limit.by", &by)?;
     validate::name("limit.unit", &unit)?;
     let amount = amount.map(|amount| parse_amount("limit.amount", amount, MAX_UNITS, PAUSE_REMEDY));
@@ -204,6 +206,7 @@ pub fn translate_set(request: api::SetLimitRequest) -> CheckResult<durable::SetL
         tiers,
         checked_number: 0,
         checked_queues: Vec::new(),
+        stage,
     })
 }
 

@@ -164,6 +164,7 @@ fn limit_to_proto(limit: &Limit) -> api::Limit {
     list_unlimited(api::Limit {
         name: limit.name.to_string(),
         queues: kept.queues.clone(),
+        stage: kept.stage.clone(),
         by: kept.by.clone(),
         unit: kept.unit.clone(),
         amount: (kept.amount > 0).then(|| saturating_i64(kept.amount)),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::proto::durable::Claim;
 use crate::queue::base::interned_names;
 use crate::queue::handlers::reports;
-use crate::queue::limits::consumption;
+use crate::queue::limits::{consumption, stage_attempts};
 use crate::queue::rules::declined;
 use crate::store::View;
 use crate::store::rows::{SharedExtras, Task};
@@ -25,6 +25,7 @@ pub(super) fn claimed_extras(view: &impl View, claim: &Claim, before: &Task) -> 
         if *extras.session != *claim.session {
             extras.session = interned_names::worker(&extras.session, &claim.session);
         }
+        extras.limited_stage = stage_attempts::stage_of_claim(view, before);
         reports::begin_attempt(view, claim, before, extras);
     });
     extras

@@ -38,6 +38,8 @@ const RELEASED_SEEDS: [u64; 2] = [86, 288];
 const SIDE_LANE_SEED: u64 = 196;
 /// From this seed on, operators also move and reschedule tasks, and pause functions.
 const FIRST_ACTION_SEED: u64 = 1060;
+/// From this seed on, most limits that name their queues have a stage.
+const FIRST_STAGE_SEED: u64 = 2000;
 
 struct History {
     both: TwoStores,
@@ -46,6 +48,8 @@ struct History {
     chance: SeededRng,
     named: usize,
     has_actions: bool,
+    /// Selects the stages of limits, if they have any.
+    stage_seed: Option<u64>,
 }
 
 impl History {
@@ -57,10 +61,14 @@ impl History {
             chance: SeededRng::new(seed),
             named: 0,
             has_actions: seed >= FIRST_ACTION_SEED && version == NEWEST,
+            stage_seed: (seed >= FIRST_STAGE_SEED && version == NEWEST).then_some(seed),
         }
     }
 
-    fn apply(&mut self, kind: Kind) -> Outcome {
+    fn apply(&mut self, mut kind: Kind) -> Outcome {
+        if let Some(seed) = self.stage_seed {
+            operations::assign_stage(&mut kind, seed);
+        }
         let claim = match &kind {
             Kind::Claim(claim) => Some(claim.clone()),
             _ => None,
@@ -308,6 +316,7 @@ fn limits_hold_and_leave_nothing_behind_in_random_histories() {
     let (from, to) = seeds.split_once("..").unwrap();
     let seeds = (from.parse().unwrap()..to.parse().unwrap())
         .chain(FIRST_ACTION_SEED..FIRST_ACTION_SEED + 7)
+        .chain((FIRST_STAGE_SEED..FIRST_STAGE_SEED + 11).filter(|seed| seed % 4 != 3))
         .chain(RELEASED_SEEDS)
         .chain([SIDE_LANE_SEED]);
     let failed = seeds.filter(|seed| {

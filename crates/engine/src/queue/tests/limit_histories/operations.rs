@@ -300,6 +300,20 @@ pub fn contested_setup(chance: &mut SeededRng) -> Vec<Kind> {
     queues.into_iter().chain([shared]).collect()
 }
 
+/// Gives a limit that names its queues the stage that it has throughout a history. The stages share one working state.
+pub fn assign_stage(kind: &mut Kind, seed: u64) {
+    let Kind::SetLimit(set) = kind else {
+        return;
+    };
+    if set.name == "shared" {
+        set.queues = texts(&QUEUES);
+    }
+    if !set.queues.is_empty() {
+        let stages = ["submitted", "later", "submitted", ""];
+        set.stage = stages[(seed as usize / 2 + set.name.len()) % stages.len()].into();
+    }
+}
+
 /// A random operator command.
 pub fn random_limit_command(chance: &mut SeededRng, store: &MemoryStore) -> Kind {
     let mut kind = released_limit_command(chance, store);

@@ -333,7 +333,9 @@ fn key_of<'a>(version: u32, limit: &Limit, task: &'a Task) -> Option<Vec<&'a str
         true => Some(padded(&limit.kept.by, task)),
         false => values(&limit.kept.by, task),
     };
-    key.filter(|_| limit.covers(&task.queue))
+    let stage = limit.kept.stage.as_str();
+    let is_in_stage = stage.is_empty() || **task.last_wait().1 == *stage;
+    key.filter(|_| limit.covers(&task.queue) && is_in_stage)
 }
 
 /// The task's values, of which the missing ones are empty.

@@ -68,6 +68,7 @@ pub fn read_change(
         name: name.into(),
         remove: command == "remove_limit",
         queues: read_names(args.take_key("queues").unwrap_or_default()),
+        stage: args.take_key("stage").unwrap_or_default().into(),
         by: read_names(args.take_key("by").unwrap_or_default()),
         unit: args.take_key("unit").unwrap_or_default().into(),
         per_s: read_number(args, "per")?,

@@ -169,7 +169,8 @@ impl Offers {
         let queue = &lane.0;
         let costs = load_costs(state, queue, head, known_costs)?;
         let own_costs = costs.clone().unwrap_or_default();
-        let fits = limit_capacity::may_fit(state, queue, key, own_costs.unpack()?.as_ref());
+        let names = (&*lane.0, &*lane.1);
+        let fits = limit_capacity::may_fit(state, names, key, own_costs.unpack()?.as_ref());
         let is_paused = head.map_or(Ok(false), |head| is_paused(state, queue, head.uuid))?;
         let yields = (is_paused || !fits) && !is_ordered(state, queue, key);
         let own = head.filter(|_| fits && !yields);
@@ -192,7 +193,7 @@ impl Offers {
             None => Capacity::UNLIMITED,
         };
         let offer = first.filter(|_| room.is_available()).map(|offer| {
-            rank_in_parent(state, queue, key, &offer).map(|rank| Offer { rank, ..offer })
+            rank_in_parent(state, lane, key, &offer).map(|rank| Offer { rank, ..offer })
         });
         Ok(Evaluation {
             head,
@@ -274,10 +275,10 @@ fn capacity_for(
     )
 }
 
-fn rank_in_parent(state: &impl OfferSource, queue: &str, key: &str, offer: &Offer) -> Result<Rank> {
-    let place = offer.rank.place;
+fn rank_in_parent(state: &impl OfferSource, lane: &Lane, key: &str, offer: &Offer) -> Result<Rank> {
+    let (queue, place) = (&*lane.0, offer.rank.place);
     if group_key::depth(key) == 1 && !group_key::is_side_lane(key) {
-        return Rank::of(state, queue, key, place);
+        return Rank::of(state, (queue, &*lane.1), key, place);
     }
     let parent = group_key::parent(key);
     Ok(Rank {

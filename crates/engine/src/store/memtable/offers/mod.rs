@@ -32,7 +32,7 @@ use crate::store::error::Result;
 use crate::store::ledger::controls::UsageScope;
 use crate::store::ledger::keyed_limits::Limit;
 use crate::store::rows::{ClaimOrder, DEAD, Name, VirtualClock, group_key};
-use crate::store::view::{AdmissibleCount, OversizedHeads, View};
+use crate::store::view::{AdmissibleCount, LaneFilter, OversizedHeads, View};
 use crate::store::virtual_time::shared_quota;
 use arena::{Arena, Id, SortedIds};
 pub use evaluate::EvalContext;
@@ -96,7 +96,7 @@ impl Rank {
     /// If reading the view fails.
     pub fn of(
         view: &impl OfferSource,
-        queue: &str,
+        (queue, state): (&str, &str),
         group: &str,
         place: ClaimOrder,
     ) -> Result<Self> {
@@ -107,7 +107,7 @@ impl Rank {
         let measure = UsageScope::Groups(queue.into());
         let held = view.ledger().usage().get(&measure, group);
         Ok(Self {
-            load: match shared_quota(view, queue) {
+            load: match shared_quota(view, queue, state) {
                 Some(_) => 0,
                 None => u32::try_from(held.in_flight / control.weight(group)).unwrap_or(u32::MAX),
             },
@@ -149,11 +149,19 @@ impl Offers {
     }
 
     /// The first task at a limit's key, whether or not the key has capacity for it.
-    pub fn first_at_key(&self, state: &impl OfferSource, limit: &Limit, key: &str) -> Option<Uuid> {
+    pub fn first_at_key(
+        &self,
+        state: &impl OfferSource,
+        limit: &Limit,
+        key: &str,
+        is_searched: LaneFilter<'_>,
+    ) -> Option<Uuid> {
         let is_counted = |(queue, state_name): &Lane| {
             limit.covers(queue)
                 && **state_name != *DEAD
+                && limit.covers_stage(state_name)
                 && !state.controls().is_state_paused(queue, state_name)
+                && is_searched(queue, state_name)
         };
         let nodes = self
             .nodes_of(key)

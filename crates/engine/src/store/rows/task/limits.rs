@@ -16,6 +16,15 @@ impl Task {
         self.extras.costs.as_deref()
     }
 
+    /// The stage whose limits apply to the task: the state in which it waits, or the stage that counts its running attempt.
+    /// Empty if none counts it.
+    pub fn limited_stage(&self) -> &str {
+        match self.is_in_flight() {
+            true => &self.extras.limited_stage,
+            false => &self.current_state,
+        }
+    }
+
     /// Whether others with the same key must wait for its next attempt.
     pub fn waits_for_retry(&self) -> bool {
         let waits = self.extras.is_in_order && self.attempt > 0;

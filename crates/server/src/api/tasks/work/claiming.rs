@@ -175,8 +175,9 @@ impl WorkerStream {
         if self.fixed_prefetch == 0 || credit == 0 {
             return credit;
         }
-        let any_limited =
-            |view: &dyn View| Ok(queues_of(claim).any(|queue| is_rate_limited(view, queue)));
+        let any_limited = |view: &dyn View| {
+            Ok(queues_of(claim).any(|queue| is_rate_limited(view, queue, &claim.current_state)))
+        };
         match self.backend.node.read_local(any_limited) {
             // A worker without tasks has an idle slot, whatever its header says.
             Ok(true) => credit
@@ -205,9 +206,9 @@ async fn or_pause<T>(result: Result<T, NodeError>) -> Option<T> {
     result.ok()
 }
 
-fn is_rate_limited(view: &dyn View, queue: &str) -> bool {
+fn is_rate_limited(view: &dyn View, queue: &str, state: &str) -> bool {
     let controls = view.controls();
-    let mut limits = controls.limits().for_queue(queue);
+    let mut limits = controls.limits().for_stage(queue, state);
     limits.any(|limit| limit.charges_on_claim() || limit.kept.is_smooth)
         || controls
             .get(queue)
