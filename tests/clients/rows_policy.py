@@ -9,7 +9,7 @@ from rows_tasks import WAIT, S, are_back, tried
 def with_earlier_attempts(trial, count, *steps, not_tried):
     """Submits a task without a backoff, and fails this many attempts without a delay. No worker may be running."""
     # The priority puts it ahead of tasks that have had fewer attempts.
-    uuid = trial.submit(*steps, maxAttempts=100, priority=count)
+    uuid = trial.submit(*steps, maxAttempts=100, queueRetryBackoff=False, priority=count)
     for _ in range(count):
         task = until(lambda: trial.call("GetNextTask", queue=trial.queue).get("task"), "a claim")
         assert task["uuid"] == uuid
@@ -38,9 +38,9 @@ def row_62_declared_max_attempts_apply_to_a_task_without_any(trial):
     for uuid, last in {trial.submit(FAIL): [True], trial.submit(FAIL, maxAttempts=2): [False, True]}.items():
         assert int(trial.ends(uuid, "dead")["task"]["attempt"]) == len(last)
         assert [event["last"] for event in worker.of("begun", uuid)] == last
-    unlimited = trial.submit(FAIL, retryBackoff={"initial": 100})
-    assert until(lambda: tried(trial, unlimited, 1), "the failure")["currentState"] == "submitted"
-    assert [event["last"] for event in worker.of("begun", unlimited)] == [False]
+    only_backoff = trial.submit(FAIL, retryBackoff={"initial": 100})
+    assert trial.ends(only_backoff, "dead")["task"]["attempt"] == "1"
+    assert [event["last"] for event in worker.of("begun", only_backoff)] == [True]
 
 
 @needs()

@@ -130,7 +130,7 @@ def test_a_large_batch_is_split_only_on_request(app, caplog):
 
 
 @pytest.mark.parametrize(
-    ("seconds", "options", "cap"), [(10, {}, 3600), (7200, {}, 7200), (10, {"max_attempts": 25}, 365 * 86_400)]
+    ("seconds", "options", "cap"), [(10, {}, 3600), (7200, {}, 7200), (10, {"max_attempts": 25}, 3600)]
 )
 def test_a_first_delay_alone_keeps_the_default_cap(app, seconds, options, cap):
     task = define(app, "mail", backoff=RetryBackoff(timedelta(seconds=seconds)), **options).submit(7)

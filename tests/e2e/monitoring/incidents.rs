@@ -40,6 +40,7 @@ async fn act(api: &mut Api, chance: &mut Random) {
         0..4 => {
             let request = SubmitTaskRequest {
                 max_attempts: 1 + chance.below(2) as i64,
+                queue_retry_backoff: Some(false),
                 metadata: [("tenant".into(), format!("t{}", chance.below(3)))].into(),
                 ..submit(queue)
             };

@@ -329,10 +329,11 @@ async fn a_task_says_which_operator_changed_it() {
     version(server, 2).await;
     let api = server.api().await;
     let mut client = api.client;
-    client
-        .submit_task(by("mail", submit("mail", 0)))
-        .await
-        .unwrap();
+    let task = SubmitTaskRequest {
+        queue_retry_backoff: Some(false),
+        ..submit("mail", 0)
+    };
+    client.submit_task(by("mail", task)).await.unwrap();
     let claimed = client.get_next_task(by("mail", claim("mail", 0))).await;
     let uuid = claimed.unwrap().into_inner().task.unwrap().uuid;
     let fail = FailTaskRequest {

@@ -376,7 +376,10 @@ async fn it_is_told_why_a_task_waits() {
     assert_eq!(why.limits, ["max_in_flight"]);
 
     // With that taken away, the next claim gets it. A failure is told for its attempt, and what came before and after.
-    let next_task = Some(submit(9, 0));
+    let next_task = Some(SubmitTaskRequest {
+        queue_retry_backoff: Some(false),
+        ..submit(9, 0)
+    });
     let complete = CompleteTaskRequest {
         uuid: first.uuid.clone(),
         next_task,

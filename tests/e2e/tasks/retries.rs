@@ -46,7 +46,7 @@ async fn a_failed_task_comes_back_after_its_backoff() {
     let task = claimed(&mut api, request).await;
     let expected = RetryBackoff {
         initial: 600,
-        cap: 365 * 24 * 3600,
+        cap: 3600,
         factor_percent: 200,
         jitter_percent: 0,
     };
@@ -72,6 +72,39 @@ async fn a_failed_task_comes_back_after_its_backoff() {
     assert_eq!(stale.code(), Code::FailedPrecondition);
     assert!(error_mentions(&stale, &["attempt 2"]), "{stale}");
     assert_eq!(failures(&server).await, 2.0);
+}
+
+#[tokio::test]
+async fn failure_without_a_policy_backs_off() {
+    let server = Server::start().await;
+    let mut api = server.api().await;
+    let task = claimed(&mut api, submit("q")).await;
+    let failed = api.fail(fail(&task)).await.unwrap().unwrap();
+    assert_eq!(failed.not_before, failed.update_time + NS_PER_S);
+    assert_eq!((failed.max_attempts, failed.retry_backoff), (0, None));
+}
+
+#[tokio::test]
+async fn only_a_functions_own_backoff_replaces_a_default_one() {
+    let server = Server::start().await;
+    let mut api = server.api().await;
+    let request = SubmitTaskRequest {
+        max_attempts: 25,
+        retry_backoff: backoff(600),
+        queue_retry_backoff: Some(true),
+        ..submit("q")
+    };
+    for (declared_s, delay_s) in [(0, 600), (900, 900)] {
+        let task = claimed(&mut api, request.clone()).await;
+        assert!(task.has_default_backoff && !task.has_default_attempts);
+        let failure = FailTaskRequest {
+            fallback_backoff: backoff(declared_s),
+            fallback_max_attempts: 1,
+            ..fail(&task)
+        };
+        let failed = api.fail(failure).await.unwrap().unwrap();
+        assert_eq!(failed.not_before, failed.update_time + delay_s * NS_PER_S);
+    }
 }
 
 #[tokio::test]

@@ -120,7 +120,7 @@ def test_task_is_hung_by_its_functions_run_time_and_only_without_progress(shop):
 
 @pytest.mark.parametrize("key", ["customer", "function"])
 def test_label_whose_tasks_keep_failing_is_an_incident_until_they_succeed(shop, key):
-    shop.submit("shop", 2, metadata={key: "broken"})
+    shop.submit("shop", 2, metadata={key: "broken"}, queueRetryBackoff=False)
     for _ in range(3):
         assert not shop.incidents()
         shop.next_minute()

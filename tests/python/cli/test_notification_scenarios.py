@@ -393,7 +393,7 @@ class Stage:
         """One task a second, in a state of its own. Every 97th fails all three attempts."""
         lane, done = {"queue": queue, "currentState": "routine"}, self.background[queue]
         self.background[queue] += 30
-        self.node.call("SubmitTasks", tasks=[{**lane, "maxAttempts": 3}] * 30)
+        self.node.call("SubmitTasks", tasks=[{**lane, "maxAttempts": 3, "queueRetryBackoff": False}] * 30)
         tasks = self.node.call("GetNextTasks", next={**lane, "worker": "w2"}, maxTasks=30)["tasks"]
         if done % 97 + 30 >= 97:
             unlucky = tasks.pop()

@@ -55,7 +55,7 @@ def last_orders_of_the_day_take_a_resting_branch(q, minute):
 
 @healthy
 def final_state_is_renamed_after_some_retries(q, minute):
-    q.submit(3, currentState="new")
+    q.submit(3, currentState="new", queueRetryBackoff=False)
     if minute < 3:
         q.node.call("FailTask", uuid=claim(q, "new", 1)[0]["uuid"], message="timeout")
         q.submit(6, currentState="new")
@@ -79,6 +79,30 @@ def paused_final_state_is_exempt_from_the_queues_own_wait(q, minute):
     if minute == 0:
         q.set("--acceptable-wait", "2m")
         q.node.run("queue", "pause", q.name, "--state", "shipped")
+    orders(q)
+
+
+def set_acceptable_wait(q, stage, seconds):
+    q.node.call("SetQueue", queue=q.name, stage={"stage": stage, "acceptableWait": seconds})
+
+
+@healthy
+def stopped_stage_is_within_its_own_wait(q, minute):
+    if minute == 0:
+        q.set("--acceptable-wait", "2m")
+        set_acceptable_wait(q, "packed", 86400)
+        set_acceptable_wait(q, "shipped", -1)
+    orders(q, packed="shipped" if minute < 1 else None)
+    [shown] = q.node.call("GetOverview", queue=q.name)["queues"]
+    assert not shown.get("late")
+    assert not any(stage.get("isBottleneck") for stage in q.node.call("GetPipeline", queue=q.name)["stages"])
+
+
+@bad(Want(5, 8, "stage review"))
+def approval_exceeds_its_own_wait(q, minute):
+    if minute == 0:
+        set_acceptable_wait(q, "review", 300)
+        q.submit(currentState="review")
     orders(q)
 
 

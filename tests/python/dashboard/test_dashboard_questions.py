@@ -42,7 +42,7 @@ def test_bulk_operation_affects_only_confirmed_tasks(start, open_page):
 
 def test_a_task_is_not_taken_from_a_worker_that_came_later(start, open_page):
     server = start()
-    uuid = call(server, "SubmitTask", {"queue": "mail"})["task"]["uuid"]
+    uuid = call(server, "SubmitTask", {"queue": "mail", "queueRetryBackoff": False})["task"]["uuid"]
     first = call(server, "GetNextTask", {"queue": "mail", "worker": "first"})["task"]
     page = open_page(server, f"task/{uuid}")
     page.get_by_role("button", name="Cancel task").click()

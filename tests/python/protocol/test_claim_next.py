@@ -134,7 +134,7 @@ def test_claim_never_waits_and_its_retry_stays_empty(api: Api, method: str) -> N
 
 @both_calls
 def test_call_that_is_rejected_or_matches_no_task_claims_nothing(api: Api, method: str) -> None:
-    replaced = api.running()
+    replaced = api.running(queue_retry_backoff=False)
     api.call("FailTask", uuid=replaced.uuid, attempt=1)
     current = api.call("GetNextTask", **api.claim()).task
     waiting = api.submit()

@@ -35,7 +35,7 @@ class Api:
         return json.load(raised.value)
 
     def running(self, queue="orders", **fields):
-        self.call("SubmitTask", queue=queue, currentState="paid", **fields)
+        self.call("SubmitTask", queue=queue, currentState="paid", queueRetryBackoff=False, **fields)
         return self.claim(queue)
 
     def claim(self, queue="orders"):

@@ -20,7 +20,9 @@ class Traffic:
             return json.load(response)
 
     def submit(self, state, count=1, **fields):
-        return self.call("SubmitTasks", tasks=[{"queue": self.queue, "currentState": state, **fields}] * count)["tasks"]
+        """Submits tasks that can be claimed again immediately after a failure."""
+        task = {"queue": self.queue, "currentState": state, "queueRetryBackoff": False, **fields}
+        return self.call("SubmitTasks", tasks=[task] * count)["tasks"]
 
     def claim(self, state, count=1, working=""):
         """Returns the leases."""

@@ -233,7 +233,7 @@ async fn a_batch_marks_collisions_and_applies_delays_and_default_caps() {
 
     assert!(tasks[2].not_before > Some(SystemTime::now() + DAY));
     let cap = |at: usize| tasks[at].retry_backoff.unwrap().cap.unwrap();
-    assert_eq!((cap(2), cap(3)), (DAY / 24, 365 * DAY));
+    assert_eq!((cap(2), cap(3)), (DAY / 24, DAY / 24));
 }
 
 #[tokio::test]

@@ -183,7 +183,7 @@ impl CancelTask {
 
 /// Report a failed attempt of a claimed task
 ///
-/// The task is released, and can be claimed again after its backoff.
+/// The task is released, and can be claimed again after its backoff, by default 1 second up to 5 minutes.
 #[derive(Debug, Args)]
 pub struct FailTask {
     #[command(flatten)]

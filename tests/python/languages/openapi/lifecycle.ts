@@ -16,6 +16,7 @@ function submit() {
       payload: btoa("\xfb\xff"),
       priority: "9007199254740993",
       metadata: { customer: "acme" },
+      queueRetryBackoff: false,
       uniqueKey: "order-1",
       uniqueMode: "UNIQUE_MODE_REPLACE",
     },

@@ -7,7 +7,7 @@ use tonic::Status;
 
 use crate::proto::v1alpha1 as api;
 use crate::queue::TaskRow;
-use crate::store::rows::{Backoff, Task};
+use crate::store::rows::{Backoff, Join, Task};
 use corndogs_engine::traces;
 
 /// Copies a name. `to_string` would use the slower formatting machinery.
@@ -82,16 +82,7 @@ pub fn task_without_payload(row: &TaskRow) -> api::Task {
             total: progress.total,
             text: progress.text.to_string(),
         }),
-        join: extras.join.as_ref().map(|join| api::Join {
-            parts: saturating_i64(join.parts),
-            left: saturating_i64(join.left),
-            is_held_back: join.is_held,
-            if_part_fails: i32::from(match join.if_part_fails {
-                crate::store::rows::IfPartFails::Run => api::IfPartFails::Run,
-                crate::store::rows::IfPartFails::Wait => api::IfPartFails::Wait,
-                crate::store::rows::IfPartFails::Cancel => api::IfPartFails::Cancel,
-            }),
-        }),
+        join: extras.join.as_ref().map(join_to_proto),
         run: copy_name(&extras.run),
         failed_attempts: extras.failures,
         step_count: task.step_count().into(),
@@ -115,6 +106,19 @@ pub fn task_without_payload(row: &TaskRow) -> api::Task {
         used: task
             .costs()
             .map_or_else(BTreeMap::new, |costs| units_to_proto(&costs.used)),
+    }
+}
+
+fn join_to_proto(join: &Join) -> api::Join {
+    api::Join {
+        parts: saturating_i64(join.parts),
+        left: saturating_i64(join.left),
+        is_held_back: join.is_held,
+        if_part_fails: i32::from(match join.if_part_fails {
+            crate::store::rows::IfPartFails::Run => api::IfPartFails::Run,
+            crate::store::rows::IfPartFails::Wait => api::IfPartFails::Wait,
+            crate::store::rows::IfPartFails::Cancel => api::IfPartFails::Cancel,
+        }),
     }
 }
 

@@ -62,7 +62,12 @@ impl Fixture {
             "rounds",
             "unclaimed",
         ] {
-            let task = self.claim_from(queue, "paid").await.expect(queue);
+            let name = self.base.queue(queue);
+            // A task that has just failed backs off for a second.
+            let claimed = call!(self.base.api.client, get_next_task, {
+                "queue": name, "current_state": "paid", "wait_ms": 30_000,
+            });
+            let task = claimed.task.expect(queue);
             assert_eq!(task.current_state, "packing", "{queue}");
             self.assert_moves_on(queue, &task).await;
         }
