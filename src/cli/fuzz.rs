@@ -133,7 +133,8 @@ fuzz_target!(
 fn run_settings(bytes: &[u8]) {
     match SettingsFile::parse("file", bytes.to_vec()) {
         Ok(file) => {
-            let objects = file.queues.len() + file.limits.len() + file.schedules.len();
+            let queues = file.queues.iter().filter(|queue| queue.stage.is_none());
+            let objects = queues.count() + file.limits.len() + file.schedules.len();
             assert_eq!(file.ids().count(), objects);
         }
         Err(CommandError::Usage(why) | CommandError::Failed(why)) => {
@@ -145,6 +146,7 @@ fn run_settings(bytes: &[u8]) {
 fn settings_seeds() -> Vec<Vec<u8>> {
     let seeds = [
         "[queue.mail]\nrate-limit = '100/min'\nmax_attempts = 1e1\nweight = { 'a.b' = 2 }\n",
+        "[queue.docs.stage.review]\nmax-wait = '7d'\nreleases-key = true\n",
         "\u{feff}[limit.calls]\r\nby = ['customer']\r\nsmooth = true\r\nfor.acme = 0x10\r\n",
         "[schedule.nightly]\nevery = '1d'\npaused = true\nmetadata.'a=b' = \"\\u001b\"\n",
     ];

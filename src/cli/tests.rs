@@ -217,6 +217,18 @@ fn command_lines() {
         ("queue set q --concurrency 5 --max-in-flight 6", false),
         ("queue set q --rate-limit 10/s --max-claims-per-s 6", false),
         ("queue set q --rate-limit 10", false),
+        (
+            "queue set q --stage s --max-wait 7d --after-max-wait t --releases-key",
+            true,
+        ),
+        (
+            "queue set q --stage s --max-wait off --releases-key=false",
+            true,
+        ),
+        ("queue set q --stage s --max-wait 7", false),
+        ("queue set q --stage s --max-wait 0s", false),
+        ("queue set q --stage= --max-attempts 1", false),
+        ("limit set l -q q --stage= --amount 1", false),
         ("queue purge", false),
         ("queue describe q -o json", true),
         ("task cancel -q mail", false),

@@ -8,6 +8,7 @@ use corndogs_console::escape::escape_name;
 use corndogs_console::notice::print_note;
 
 use super::client::{ClientFlags, TaskService};
+use crate::cli::flags::filter::DEAD;
 use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::name_hints;
 use crate::clock;
@@ -94,20 +95,30 @@ pub async fn has_had_state(
 
 /// Warns about a state in which no task has waited, such as a typo or a working state.
 pub async fn warn_if_no_stage(client: &ClientFlags, queue: &str, state: &str) {
-    // The caller may not be authorized to check.
+    let stages = fetch_used_stages(client, queue).await;
+    if let Some(warning) = unused_stage_warning(&stages, state) {
+        print_note(&format!("warning: {warning}"));
+    }
+}
+
+/// The states in which a queue's tasks have waited; none if the caller is not authorized to check.
+pub async fn fetch_used_stages(client: &ClientFlags, queue: &str) -> BTreeSet<String> {
     let seen = fetch_queue_stats(client, queue, 1000).await;
     let lines = seen.unwrap_or_default().lines.into_iter();
     let stages = lines.filter(|line| {
         line.waiting + line.delayed > 0 || line.events.as_ref().is_some_and(|it| it.claimed > 0)
     });
-    let stages: BTreeSet<_> = stages.map(|line| line.state).collect();
-    if !stages.is_empty() && !stages.contains(state) {
-        let meant = name_hints::did_you_mean(state, stages);
-        let state = escape_name(state);
-        print_note(&format!(
-            "warning: no task has waited in the state {state}{meant}"
-        ));
+    stages.map(|line| line.state).collect()
+}
+
+/// Returns a warning if a queue's tasks have waited in some states, but not in this one.
+pub fn unused_stage_warning(used: &BTreeSet<String>, state: &str) -> Option<String> {
+    if used.is_empty() || used.contains(state) || state == DEAD {
+        return None;
     }
+    let meant = name_hints::did_you_mean(state, used.iter().cloned());
+    let state = escape_name(state);
+    Some(format!("no task has waited in the state {state}{meant}"))
 }
 
 /// Whether the queue has tasks, or has recently had some.

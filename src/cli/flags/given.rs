@@ -13,6 +13,14 @@ impl GivenFlags {
     pub fn contains(&self, id: &str) -> bool {
         self.0.iter().any(|given| given == id)
     }
+
+    /// The name of the first of the flags `F` that is on the command line.
+    pub fn first_of<F: Args>(&self) -> Option<String> {
+        let flags = F::augment_args(Command::new(""));
+        let mut flags = flags.get_arguments();
+        let given = flags.find(|flag| self.contains(flag.get_id().as_str()))?;
+        given.get_long().map(str::to_owned)
+    }
 }
 
 impl FromArgMatches for GivenFlags {

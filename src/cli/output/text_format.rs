@@ -10,7 +10,9 @@ use corndogs_console::escape::{escape_control, escape_name};
 use corndogs_console::timestamp::format_timestamp;
 
 use super::terminal::{is_printable, is_terminal};
+use crate::proto::durable;
 use crate::proto::v1alpha1::{Progress, RetryBackoff, Task};
+use crate::queue::rules::backoff::with_default_cap;
 use crate::store::rows::is_custom_state;
 
 /// The metadata key of a task's id in Celery.
@@ -211,7 +213,13 @@ pub fn format_backoff(backoff: &RetryBackoff) -> String {
         if rest != 0 {
             _ = write!(text, ".{rest:02}");
         }
-        _ = write!(text, " up to {}", durations::compact(backoff.cap));
+        let stored = durable::Backoff {
+            initial_s: backoff.initial,
+            cap_s: backoff.cap,
+            ..durable::Backoff::default()
+        };
+        let cap_s = with_default_cap(stored.into()).cap_s;
+        _ = write!(text, " up to {}", durations::compact(cap_s));
     }
     if backoff.jitter_percent != 0 {
         _ = write!(text, ", jitter {} %", backoff.jitter_percent);

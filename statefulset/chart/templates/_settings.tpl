@@ -1,7 +1,9 @@
 {{/* Fails if YAML may have changed what the user wrote. .value is at the list .keys, such as settings, queue, mail, retention. */}}
 {{- define "corndogs.checkSettingsMap" -}}
 {{- $path := join "." .keys -}}
-{{- $option := concat .keys (list "" "" "") | rest | rest | rest | first | lower | replace "-" "" | replace "_" "" -}}
+{{- $keys := concat .keys (list "" "" "" "" "") -}}
+{{- $isStage := and (hasPrefix "queue" (lower (index $keys 1))) (hasPrefix "stage" (lower (index $keys 3))) -}}
+{{- $option := index $keys (ternary 5 3 $isStage) | lower | replace "-" "" | replace "_" "" -}}
 {{- if kindIs "map" .value -}}
 {{- range $key, $value := .value -}}
 {{- if has $key (list "true" "false") -}}
@@ -14,7 +16,7 @@
 {{- if not (kindIs "string" .) -}}{{- fail (printf "%s contains %s, which is not a string\nhint: quote it" $path (toJson .)) -}}{{- end -}}
 {{- end -}}
 {{- else if kindIs "bool" .value -}}
-{{- $switches := list "fair" "deadstopsorder" "dueorder" "smooth" "countfromend" "paused" "keepresult" "queuemaxattempts" "queueretrybackoff" -}}
+{{- $switches := list "fair" "deadstopsorder" "dueorder" "releaseskey" "smooth" "countfromend" "paused" "keepresult" "queuemaxattempts" "queueretrybackoff" -}}
 {{- if not (has $option $switches) -}}
 {{- fail (printf "%s is %t, which is how YAML reads y, n, yes, no, on and off\nhint: quote the value, as in \"off\"" $path .value) -}}
 {{- end -}}

@@ -125,10 +125,11 @@ def test_each_rate_limit_replaces_the_previous_one(server):
     assert set_rate("off") == (0, [])
 
 
-def test_rate_limit_is_rejected_if_another_limit_has_its_name(cli):
+def test_rate_limit_gets_another_name_if_its_usual_one_is_taken(cli):
     submit(cli)
     cli.run("limit", "set", "mail-rate-limit", "-q", "mail", "--by", "tenant", "--amount", "2")
-    assert b"mail-rate-limit" in cli.run("queue", "set", "mail", "--rate-limit", "10/s", code=FAILED).stderr
+    [own] = cli.json("queue", "set", "mail", "--rate-limit", "10/s")["limits"]
+    assert {limit["name"]: limit["amount"] for limit in cli.json("limit", "list")["limits"]} == {"mail-rate-limit": 2, own["name"]: 10}
     cli.run("queue", "set", "mail", "--rate-limit", "off")
     queue = cli.json("queue", "get", "mail")
     assert (queue["settings"]["max_claims_per_s"], [limit["amount"] for limit in queue["limits"]]) == (0, [2])

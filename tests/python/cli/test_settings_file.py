@@ -106,7 +106,6 @@ class Generator:
         request = self.some(
             **{field: self.number() for field in [*numbers.split(), "defaultMaxAttempts"]},
             **{field: self.random.choice([-1, self.number(86_400)]) for field in ["payloadRetention", "acceptableWait"]},
-            maxClaimsPerS=rate["amount"] + 1,
             timeLimit=self.number(86_400),
             rateLimit=rate,
             defaultRetryBackoff=self.backoff(),
@@ -117,15 +116,26 @@ class Generator:
             maxWaitingPerGroup=self.number(),
             weights={group: self.number(1000) for group in self.random.sample(ODD, 3)},
         )
-        if rate["per"] == 1 and "rateLimit" in request:
-            # As `--rate-limit N/s` does.
-            request.setdefault("maxClaimsPerS", rate["amount"])
         call(self.server, "SetQueue", {"queue": name, "groupBy": keys[0], **request})
         if "rateLimit" in request:
             call(self.server, "SetLimit", {"limit": {"name": f"{name}-rate-limit", **self.some(smooth=True)}})
 
+        for stage in self.random.sample(ODD, 2):
+            self.stage(name, stage, rate)
+
+    def stage(self, queue: str, name: str, rate: dict[str, int]) -> None:
+        change = self.some(
+            **{field: self.number(86_400) for field in ["maxAttempts", "claimTimeout", "timeLimit", "maxInFlight", "maxWait"]},
+            acceptableWait=self.random.choice([-1, self.number(86_400)]),
+            retryBackoff=self.backoff(),
+            rateLimit=rate,
+            releasesKey=True,
+        )
+        change |= self.some(afterMaxWait=f"after {name}") if "maxWait" in change else {}
+        call(self.server, "SetQueue", {"queue": queue, "stage": {"stage": name, **change}})
+
     def limit(self, name: str, keys: list[str]) -> None:
-        limit = self.some(amount=self.number(), unit=self.random.choice(ODD), per=self.number(86_400), by=keys)
+        limit = self.some(amount=self.number(), unit=self.random.choice(ODD), per=self.number(86_400), by=keys, stage=self.random.choice(ODD))
         if "per" in limit:
             limit |= self.some(smooth=True, countFromEnd=True)
         if "by" in limit:
@@ -243,6 +253,14 @@ MISTAKES = [
     ("[queue.q]\nconcurrency = 3\nmax-in-flight = 4", "max-in-flight: given twice"),
     ("[queues.valid]", "declared twice"),
     ("[queue.mail.eu]", 'needs quotes, as in [queue."mail.eu"]'),
+    ("[queue.q.stgae.s]", "stgae: unknown key: did you mean stage?"),
+    ("[queue.q.review]", "a stage is [queue.q.stage.review]"),
+    ("[queue.q.stage]\nmax-attempts = 3", "name the stage in the header"),
+    ("[queue.q.stage.s]\nmax-atempts = 3", "[queue.q.stage.s] max-atempts: unknown key: did you mean max-attempts?"),
+    ("[queue.q.stage.s]\nmax-waiting = 3", "max-waiting: is a setting of the whole queue"),
+    ("[queue.q]\nmax-wait = '1d'", "max-wait: is a setting of a stage"),
+    ("[queue.q.stage.s]\nmax-wait = 7", "requires a unit"),
+    ("[queue.q.stage.s]\nmax-attempts = 2000000000000", "[queue.q.stage.s] max-attempts: must be from 1 to"),
     ("[queu.q]", "expected a table [queue.NAME]"),
     ("[queue.q]\nretention = 7d", "durations need quotes"),
     ("[queue.q]\nretention = 'soon'", 'retention: invalid value "soon": must be whole seconds with a unit'),
@@ -290,7 +308,7 @@ def test_oversized_files_are_rejected(sh: Settings) -> None:
 
 def test_omitted_keys_return_to_their_defaults(sh: Settings, server: Server) -> None:
     Generator(server, 0).populate()
-    headers = [line for line in sh.export().splitlines() if line.startswith("[queue.")]
+    headers = [line for line in sh.export().splitlines() if line.startswith("[queue.") and ".stage." not in line]
     sh.apply("\n".join(headers))
     assert not call(server, "ListQueueSettings").get("queues")
 
@@ -306,12 +324,74 @@ def test_overrides_change_only_with_their_table(sh: Settings) -> None:
     assert sh.limits()["l"]["amounts"] == {}
 
 
-def test_rate_limit_and_claims_per_second_change_independently(sh: Settings) -> None:
-    sh("task submit -q q")
-    for rate, claims in [("5/s", 5), ("5/s", 9), ("5/min", 9), ("5/min", 0), ("5/s", 5), ("off", 5), ("5/s", 5), ("off", 0)]:
-        sh.apply(f"[queue.q]\nrate-limit = '{rate}'\nmax-claims-per-s = '{claims or 'off'}'")
-        saved = sh.queue("q")
-        assert ((saved["rate_limit"] or {}).get("per"), saved["max_claims_per_s"]) == ({"5/s": 1, "5/min": 60}.get(rate), claims)
+def test_claims_per_second_are_a_spelling_of_the_rate_limit(sh: Settings) -> None:
+    sh.apply("[queue.q]\nrate-limit = '100/min'")
+    sh.apply("[queue.q]\nmax-claims-per-s = 5")
+    assert sh("settings export") == {"queue": {"q": {"rate-limit": "5/s"}}}
+    for rate, claims in [("5/s", 5), ("off", 5), ("5/s", "off")]:
+        sh.diff(f"[queue.q]\nrate-limit = '{rate}'\nmax-claims-per-s = '{claims}'", code=DONE)
+    sh.apply("[queue.q]\nrate-limit = '100/min'\nmax-claims-per-s = 5")
+    assert {name: (one["amount"], one["per"]) for name, one in sh.limits().items()} == {"q-rate-limit": (100, 60), "q-claims-per-second": (5, 1)}
+    sh.apply("[queue.q]", "--prune --yes")
+    assert sh("settings export") == {} and not sh.limits()
+
+
+STAGES = """
+[queue.docs]
+
+[queue.docs.stage.extracted]
+max-attempts = 20
+time-limit = "10s"
+max-in-flight = 2
+rate-limit = "5/s"
+
+[queue.docs.stage.review]
+acceptable-wait = "1d"
+max-wait = "7d"
+after-max-wait = "lapsed"
+"""
+
+
+def test_stages_are_exported_as_declared_and_pruning_keeps_their_limits(sh: Settings) -> None:
+    sh.apply(STAGES.replace("[queue.docs]\n", ""))
+    assert sh.export().split("\n", 1)[1] == STAGES
+    assert sh.diff(STAGES, "--prune", DONE) == "No changes.\n"
+    assert sorted((limit["stage"], limit["amount"]) for limit in sh.limits().values()) == [("extracted", 2), ("extracted", 5)]
+
+
+def test_stage_and_limit_with_colliding_names_are_both_applied(sh: Settings) -> None:
+    file = STAGES + '\n[limit.docs-extracted-rate-limit]\nqueue = ["other"]\namount = 9\n'
+    sh.apply(file)
+    assert sh.export().split("\n", 1)[1] == file
+    assert sh.diff(file, "--prune", DONE) == "No changes.\n"
+
+
+def test_removed_key_or_table_resets_a_stage(sh: Settings) -> None:
+    sh.apply(STAGES)
+    assert 'stage.review.max-wait = "7d" -> "3d"' in sh.diff(STAGES.replace("7d", "3d"))
+    lines = STAGES.splitlines(keepends=True)
+    while "[queue.docs.stage.review]" not in lines.pop():
+        sh.apply("".join(lines))
+        sh.diff("".join(lines), code=DONE)
+    sh.apply("[queue.docs.stage.extracted]\nrate-limit = '5/s'")
+    assert sh("settings export") == {"queue": {"docs": {"stage": {"extracted": {"rate-limit": "5/s"}}}}}
+    sh.apply("[queue.docs]")
+    assert sh("settings export") == {} and not sh.limits()
+
+
+def test_diff_reports_the_effects_on_a_stage(start: Any, clock: Any) -> None:
+    sh = Settings(start(clock=clock).port)
+    sh.apply("[queue.docs.stage.extracted]\nconcurrency = 5")
+    for state in "extracted", "review", "other":
+        sh(f"task submit -q docs --state {state} --timeout -1")
+        sh(f"task submit -q docs --state {state} --timeout -1")
+        sh(f"task claim -q docs --state {state}")
+    clock.advance(120)
+    diff = sh.diff("[queue.docs.stage]\nextracted = { concurrency = 1, time-limit = '1m' }\nreview.max-wait = '1m'\nohter.retries = 1")
+    assert "would block claims for all tasks (1 of 1) in the stage extracted" in diff
+    assert "would end the attempt of 1 running task," in diff
+    assert "would move 1 waiting task from review to dead" in diff
+    assert "no task has waited in the state ohter: did you mean other?" in diff
 
 
 def test_full_tables_can_be_replaced(sh: Settings) -> None:
@@ -321,6 +401,13 @@ def test_full_tables_can_be_replaced(sh: Settings) -> None:
         file = f"[queue.q]\n{weights}[limit.l]\nby = ['a', 'b']\n{tiers}"
         sh.apply(file)
         sh.diff(file, code=DONE)
+
+
+def test_stage_of_a_limit_cannot_change(sh: Settings) -> None:
+    limit = "[limit.l]\nqueue = 'q'\namount = 1\n"
+    sh.apply(limit + "stage = 'a'")
+    for changed in limit, limit + "stage = 'b'":
+        assert "stage: cannot be changed" in sh.apply(changed, code=USAGE)
 
 
 def test_immutable_fields_of_a_limit_are_rejected(sh: Settings) -> None:

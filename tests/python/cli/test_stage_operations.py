@@ -106,3 +106,32 @@ def test_connected_workers_show_only_custom_stages(sh):
         with work(sh, "orders", "true", "--state", "paid"):
             sh.await_workers(2)
             assert re.search(r"orders .* paid$", sh.text("worker list"), re.MULTILINE)
+
+
+def test_stage_settings_are_set_shown_and_deleted_separately(sh):
+    kept, _ = sh.order("new"), sh.order("paid")
+    sh("queue set orders --max-attempts 9")
+    sh("queue set orders --stage new --max-attempts 3")
+    sh("queue set orders --stage paid --retry-initial 5s --concurrency 2")
+    sh("queue set orders --stage paid --retry-cap 1m")
+    assert re.search(r"stage paid:\n +retry_backoff: +5s, times 2 up to 1m\n +concurrency: +2\n", sh.text("queue get orders"))
+    assert "remove its settings" in sh.text("queue delete orders --stage paid", code=USAGE)
+    assert "removed the settings of stage paid" in sh.text("queue delete orders --stage paid --yes")
+    assert sh("settings export") == {"queue": {"orders": {"max-attempts": 9, "stage": {"new": {"max-attempts": 3}}}}}
+    assert sh.state(kept) == "new"
+    sh("queue delete orders --yes")
+    assert sh("settings export") == {}
+
+
+def test_misplaced_flags_are_rejected_and_unknown_stages_reported(sh):
+    sh.order("paid")
+    assert "--group-by is a setting of the whole queue" in sh.text("queue set orders --stage paid --group-by org", code=USAGE)
+    assert "--max-wait is a setting of a stage" in sh.text("queue set orders --max-attempts 2 --max-wait 1d", code=USAGE)
+    assert sh("settings export") == {}
+    assert "did you mean paid?" in sh.text("queue set orders --stage piad --max-attempts 2")
+    assert "warning" not in sh.text("queue set orders --stage dead --releases-key")
+
+
+def test_limit_shows_its_stage(sh):
+    assert re.search(r"stage: +paid", sh.text("limit set api -q orders --stage paid --by tenant --amount 5 --per 1s"))
+    assert "in the stage paid of orders" in sh.text("limit get api")

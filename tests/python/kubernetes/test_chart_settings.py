@@ -63,6 +63,7 @@ def test_map_keeps_text_names_and_large_numbers_and_drops_nulls(tmp_path: Path) 
         ("settings: {limit: {calls: {for: {no: 5}}}}", "settings.limit.calls.for has the key false"),
         ("settings: {limit: {calls: {queue: [sms, null]}}}", "settings.limit.calls.queue contains null"),
         ("settings: {queue: {mail: {rate-limit: off}}}", "settings.queue.mail.rate-limit is false"),
+        ("settings: {queue: {q: {stage: {s: {releases-key: true, time-limit: off}}}}}", "settings.queue.q.stage.s.time-limit is false"),
         ("settings: {schedule: {a: {metadata: {paused: NO}}}}", "settings.schedule.a.metadata.paused is false"),
         ("settings: {schedule: {a: {payload: 1.10}}}", "settings.schedule.a.payload is a number"),
         ("settings: {schedule: {a: {metadata: {id: 9007199254740993}}}}", "settings.schedule.a.metadata.id is a number"),

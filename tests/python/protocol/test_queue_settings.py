@@ -21,14 +21,14 @@ sys.path.append(str(ROOT / "clients" / "python"))
 from corndogs_client import RateLimit, RetryBackoff, SyncClient
 from corndogs_client.managing import QueueOptions
 
-# A pause is an operation with its own commands and methods, and `queue` is the key of the settings.
+# A pause is an operation with its own commands and methods, and `queue` and `stage` are the keys of the settings.
 PARTIAL_PAUSES = {"pause_function", "paused_functions", "pause_state", "paused_states"}
-NOT_SETTINGS = {"queue", "paused", "pause_for", "paused_until", "pause_reason", *PARTIAL_PAUSES}
+NOT_SETTINGS = {"queue", "stage", "stages", "clear", "paused", "pause_for", "paused_until", "pause_reason", *PARTIAL_PAUSES}
 
 # Released names that differ from the protocol's.
 CLI_FLAGS = {"default_max_attempts": "max-attempts", "default_retry_backoff": "retry-initial", "weights": "weight"}
 CLI_LABELS = {"default_max_attempts": "max_attempts", "default_retry_backoff": "retry_backoff", "max_in_flight": "concurrency"}
-CLI_LABELS["rate_limit"] = r"(rate_limit|\w+-rate-limit)"
+CLI_LABELS["rate_limit"] = CLI_LABELS["max_claims_per_s"] = r"(rate_limit|\w+-rate-limit)"
 TYPESCRIPT_NAMES = {"default_retry_backoff": "defaultBackoff", "max_claims_per_s": "maxClaimsPerSecond"}
 
 
@@ -129,6 +129,7 @@ def queue(shared_server: Server, request: pytest.FixtureRequest, name: str) -> Q
 
 def test_protocol_returns_every_setting_that_it_accepts() -> None:
     assert settings_of("QueueSettings") == SETTINGS
+    assert settings_of("StageSettings") == settings_of("SetStage")
 
 
 @each_setting
@@ -152,6 +153,21 @@ def test_command_line_sets_shows_and_deletes(queue: Queue, name: str) -> None:
     assert line.search(queue.cli("get"))
     assert line.search(queue.cli("delete", "--yes"))
     assert queue.stored(name) is None
+
+
+@pytest.mark.parametrize(("name", "kind"), settings_of("SetStage").items())
+def test_command_line_sets_shows_and_deletes_for_a_stage(queue: Queue, name: str, kind: str) -> None:
+    key = {"claim_timeout": "default_claim_timeout", "max_in_flight": "concurrency"}.get(name, name)
+    flag = "retry-initial" if name == "retry_backoff" else key.replace("_", "-")
+    unit = "s" if name == "max_wait" else ""
+    required = ["--max-wait=1d"] if name == "after_max_wait" else []
+    queue.cli("set", "--stage=review", f"--{flag}={EXAMPLES[kind].cli}{unit}", *required)
+    [stage] = queue.stored("stages")
+    assert (stage["stage"], stage[camel(name)]) == ("review", EXAMPLES[kind].json)
+    line = re.compile(rf"stage review:\n(?: .*\n)* +{key}: +\S")
+    assert line.search(queue.cli("get"))
+    assert line.search(queue.cli("delete", "--yes"))
+    assert queue.stored("stages") is None
 
 
 def test_go_sets_and_reads() -> None:

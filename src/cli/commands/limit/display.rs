@@ -26,6 +26,9 @@ pub fn format_settings(response: &GetLimitsResponse) -> String {
             pairs.push(("by".to_owned(), format_key_path(limit)));
         }
         pairs.push(("queues".to_owned(), format_queues(limit)));
+        if !limit.stage.is_empty() {
+            pairs.push(("stage".to_owned(), escape_name(&limit.stage)));
+        }
         for (name, is_set) in [
             ("smooth", limit.smooth()),
             ("count_from_end", limit.count_from_end()),
@@ -46,19 +49,20 @@ pub fn format_settings(response: &GetLimitsResponse) -> String {
 
 /// The limits that are settings of a queue instead of named limits, under the names of their flags.
 pub fn queue_limits(queue: &QueueSettings) -> impl Iterator<Item = (&'static str, i64)> {
-    // `--rate-limit N/s` sets this field beside its named limit.
-    let is_named = queue
-        .rate_limit
-        .is_some_and(|rate| (rate.amount, rate.per) == (queue.max_claims_per_s, 1));
     let limits = [
         ("concurrency", queue.max_in_flight),
         ("max_in_flight_per_group", queue.max_in_flight_per_group),
-        (
-            "max_claims_per_s",
-            if is_named { 0 } else { queue.max_claims_per_s },
-        ),
+        ("max_claims_per_s", separate_claims_per_s(queue)),
     ];
     limits.into_iter().filter(|(_, amount)| *amount != 0)
+}
+
+/// A `max_claims_per_s` that was stored before cluster version 11, or 0 if the field only repeats the rate limit.
+pub fn separate_claims_per_s(queue: &QueueSettings) -> i64 {
+    match queue.rate_limit {
+        Some(rate) if (rate.amount, rate.per) == (queue.max_claims_per_s, 1) => 0,
+        _ => queue.max_claims_per_s,
+    }
 }
 
 pub fn format_queue_limits(queues: &[QueueSettings]) -> String {
@@ -192,12 +196,16 @@ fn format_heading(limit: &Limit, is_preparing: bool) -> String {
         true => "all queues".to_owned(),
         false => format_queues(limit),
     };
+    let stage = match limit.stage.as_str() {
+        "" => String::new(),
+        stage => format!("the stage {} of ", escape_name(stage)),
+    };
     let note = match is_preparing {
         true => "; not enforced until all tasks are indexed by its keys",
         false => "",
     };
     format!(
-        "{}: {amount}{each}, in {queues}{}{note}\n",
+        "{}: {amount}{each}, in {stage}{queues}{}{note}\n",
         escape_name(&limit.name),
         format_options(limit)
     )

@@ -1,6 +1,8 @@
 //! `corndogs limit`: concurrency limits, rate limits and quotas.
 
 mod display;
+mod ownership;
+mod stage_support;
 mod warnings;
 
 use clap::builder::NonEmptyStringValueParser;
@@ -12,8 +14,10 @@ use corndogs_console::timestamp::format_timestamp;
 use corndogs_engine::store::rows::group_key::from_display;
 use corndogs_server::api::queues::list_unlimited;
 
-pub use self::display::{format_limit_key, queue_limits};
+pub use self::display::{format_limit_key, queue_limits, separate_claims_per_s};
 use self::display::{format_limits, format_queue_limits, format_settings};
+pub use self::ownership::{owning_queue, resembles_setting};
+pub use self::stage_support::check_stage_support;
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
@@ -39,7 +43,7 @@ verbs! {
     /// A concurrency limit restricts how many tasks run concurrently, a rate limit how many start per period, and a quota
     /// how many units (such as tokens) they consume. A limit can apply separately to each customer, user or run.
     ///
-    /// To limit one queue as a whole, use `corndogs queue set` with --rate-limit or --concurrency.
+    /// To limit one queue or stage as a whole, use `corndogs queue set` with --rate-limit or --concurrency.
     LimitCommand {
         Set(Box<SetLimit>),
         #[command(visible_aliases = ["get", "show", "describe"])]
@@ -55,7 +59,7 @@ verbs! {
 /// With --per, the limit is a rate limit; without it, a concurrency limit; with --unit, a quota. If a limit with this
 /// name exists, the given options are updated, and its usage is kept.
 ///
-/// Use this command for limits per key, across queues or in other units. To limit one queue as a whole, use
+/// Use this command for limits per key, across queues or in other units. To limit one queue or stage as a whole, use
 /// `corndogs queue set` with --rate-limit or --concurrency.
 ///
 /// Each claim reserves the task's cost. That capacity is released when the attempt ends or, with --per, after that
@@ -77,6 +81,10 @@ pub struct LimitFlags {
     /// existing limit [default: all queues].
     #[arg(short, long = "queue", value_name = "QUEUE", value_delimiter = ',', value_parser = parse_list_item)]
     queues: Vec<String>,
+    /// Apply the limit only to the stage of its queues whose tasks wait in this state. It cannot be changed later
+    /// [default: all stages].
+    #[arg(long, value_name = "STATE", value_parser = NonEmptyStringValueParser::new())]
+    stage: Option<String>,
     /// Metadata key to partition the limit by: each of its values gets the full amount. Up to four keys, outermost
     /// first. The key `run` refers to the task's run.
     #[arg(long, value_name = "KEY", value_delimiter = ',', value_parser = parse_list_item)]
@@ -116,6 +124,7 @@ impl LimitFlags {
         Ok(list_unlimited(Limit {
             name: self.name,
             queues: self.queues,
+            stage: self.stage.unwrap_or_default(),
             by: self.by,
             unit: self.unit,
             amount: self.amount,
@@ -135,7 +144,7 @@ impl SetLimit {
     async fn warning_if_new(&self) -> Option<String> {
         let new = &self.limit;
         let is_whole = new.queues.is_empty() && new.by.is_empty() && new.unit.is_empty();
-        if !is_whole || new.per != 0 {
+        if !is_whole || new.per != 0 || new.stage.is_some() {
             return None;
         }
         let known = fetch_limits(&self.client.client, String::new(), 0)
@@ -161,11 +170,13 @@ impl SetLimit {
             [&self.limit.name, &self.limit.unit]
                 .into_iter()
                 .chain(&self.limit.queues)
+                .chain(&self.limit.stage)
                 .chain(&self.limit.by),
         );
         warnings::warn_about_key_path(&self.limit.by);
         let warning = self.warning_if_new().await;
         let limit = self.limit.into_limit()?;
+        check_stage_support(&self.client.client, &limit).await?;
         let previous = match limit.queues.is_empty() {
             true => None,
             // A caller that may not read limits gets no warning about removed queues.
@@ -193,6 +204,9 @@ impl SetLimit {
                 .await
                 .iter()
                 .for_each(|warning| print_note(warning));
+            if !limit.stage.is_empty() {
+                unknown_queue::warn_if_no_stage(client, queue, &limit.stage).await;
+            }
         }
         if let Some(warning) = warning {
             print_note(&warning);

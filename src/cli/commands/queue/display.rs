@@ -6,9 +6,10 @@ use corndogs_console::timestamp::format_timestamp;
 use corndogs_protocol::queue_settings::{SCALARS, Scalar, Unit};
 use corndogs_server::api::monitoring::archive_status::format_bytes;
 
+use super::stage::deadline_state;
 use crate::cli::commands::limit::queue_limits;
 use crate::cli::output::text_format::{self, format_pairs, format_pause_details};
-use crate::proto::v1alpha1::QueueSettings;
+use crate::proto::v1alpha1::{QueueSettings, RateLimit, StageSettings};
 
 /// `retries` is the server's summary of the retry policy.
 pub fn format_settings(settings: &QueueSettings, retries: &str) -> String {
@@ -24,16 +25,53 @@ pub fn format_settings(settings: &QueueSettings, retries: &str) -> String {
 pub fn format_removed_settings(settings: &QueueSettings) -> String {
     let mut pairs = non_default_settings(settings);
     if let Some(rate) = settings.rate_limit {
-        let period = durations::compact(rate.per);
-        pairs.push(("rate_limit", format!("{}/{period}", rate.amount)));
+        pairs.push(("rate_limit", format_rate(rate)));
     }
-    match pairs.is_empty() {
+    let removed = format_pairs(&pairs) + &format_stages(settings);
+    match removed.is_empty() {
         true => String::new(),
         false => {
-            text_format::format_section("removed settings", &format_pairs(&pairs))
+            text_format::format_section("removed settings", &removed)
                 + "hint: `corndogs queue purge` keeps a queue's settings"
         }
     }
+}
+
+/// A section for each stage that has settings.
+pub fn format_stages(settings: &QueueSettings) -> String {
+    settings.stages.iter().map(format_stage).collect()
+}
+
+pub fn format_stage(stage: &StageSettings) -> String {
+    let count = |count: i64| (count != 0).then(|| count.to_string());
+    let duration = |seconds: i64| (seconds != 0).then(|| format_payload_retention(seconds));
+    let backoff = stage.retry_backoff.as_ref();
+    let target = (stage.max_wait != 0).then(|| escape_name(deadline_state(stage)));
+    let pairs = [
+        ("max_attempts", count(stage.max_attempts)),
+        ("retry_backoff", backoff.map(text_format::format_backoff)),
+        ("default_claim_timeout", duration(stage.claim_timeout)),
+        ("time_limit", duration(stage.time_limit)),
+        ("concurrency", count(stage.max_in_flight)),
+        ("rate_limit", stage.rate_limit.map(format_rate)),
+        ("acceptable_wait", duration(stage.acceptable_wait)),
+        ("max_wait", duration(stage.max_wait)),
+        ("after_max_wait", target),
+        (
+            "releases_key",
+            stage.releases_key.then(|| "true".to_owned()),
+        ),
+    ];
+    let pairs = pairs.into_iter();
+    let pairs: Vec<_> = pairs
+        .filter_map(|(key, value)| Some((key, value?)))
+        .collect();
+    let heading = format!("stage {}", escape_name(&stage.stage));
+    text_format::format_section(&heading, &format_pairs(&pairs))
+}
+
+fn format_rate(rate: RateLimit) -> String {
+    format!("{}/{}", rate.amount, durations::compact(rate.per))
 }
 
 fn true_or_empty(is_set: bool) -> String {

@@ -9,7 +9,7 @@ use corndogs_engine::store::rows::group_key::for_display;
 use corndogs_server::api::monitoring::archive_status::format_bytes;
 use serde::Serialize;
 
-use super::display::{format_payload_retention, format_settings};
+use super::display::{format_payload_retention, format_settings, format_stages};
 use super::rate_limit::{describe_limit, fetch_queue_limits};
 use crate::cli::connection::client::{ClientFlags, TaskService};
 use crate::cli::connection::unknown_queue;
@@ -129,6 +129,7 @@ fn format_details(details: &QueueDetails) -> String {
             format!("{length} (the server's default)"),
         )]);
     }
+    text.extend(response.settings.as_ref().map(format_stages));
     if !details.limits.is_empty() {
         let limits: Vec<String> = details.limits.iter().map(describe_limit).collect();
         text += &format_section("limits", &limits.join("\n"));

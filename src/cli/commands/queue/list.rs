@@ -154,6 +154,8 @@ fn format_list(list: &QueueList, limits: &[Limit]) -> String {
         let name = &queue.settings.queue;
         let settings = non_default_settings(&queue.settings).into_iter();
         let settings = settings.map(|(name, value)| format!("{name} {value}"));
+        let stages = queue.settings.stages.iter();
+        let settings = settings.chain(stages.map(|it| format!("stage {}", escape_name(&it.stage))));
         let limits = limits.iter().filter(|limit| limit.queues.contains(name));
         let settings: Vec<String> = settings.chain(limits.map(describe_limit)).collect();
         let cells = [escape_name(name)]

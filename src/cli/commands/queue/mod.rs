@@ -12,10 +12,11 @@ mod purge;
 mod rate_limit;
 pub mod retention;
 mod settings;
+mod stage;
 
 pub use self::display::setting_key;
-pub use self::flags::{NEW_BACKOFF, SettingFlags};
-pub use self::rate_limit::claims_per_second;
+pub use self::flags::{NEW_BACKOFF, QueueFlags, SharedFlags, StageFlags};
+pub use self::stage::{clear_stage_request, deadline_state, find_stage, stage_request};
 
 verbs! {
     /// List, configure, pause and purge queues

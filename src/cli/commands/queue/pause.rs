@@ -69,7 +69,7 @@ impl PauseQueue {
             PauseTarget::State(name) => unknown_queue::warn_if_no_stage(client, &queue, name).await,
         }
         let request = target.request(queue, true, self.length.unwrap_or_default(), self.reason);
-        update_settings(request, &[], &self.client).await
+        update_settings(request, &self.client).await
     }
 }
 
@@ -83,6 +83,6 @@ impl ResumeQueue {
                 print_note(&format!("the {noun} {name} is not paused"));
             }
         }
-        update_settings(target.resume_request(self.queue), &[], &self.client).await
+        update_settings(target.resume_request(self.queue), &self.client).await
     }
 }

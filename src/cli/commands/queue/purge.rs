@@ -5,8 +5,10 @@ use clap::builder::NonEmptyStringValueParser;
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_name;
 
-use super::display::format_removed_settings;
-use super::settings::reset_settings;
+use super::affected_tasks::list_tasks;
+use super::display::{format_removed_settings, format_stage};
+use super::settings::{get_queue, reset_settings};
+use super::stage::{clear_stage_request, find_stage};
 use crate::cli::commands::task::bulk_operation::{BulkOptions, BulkSelection};
 use crate::cli::commands::task::{bulk, celery};
 use crate::cli::connection::client::{MutationFlags, TaskService};
@@ -45,9 +47,11 @@ pub struct PurgeQueue {
 
 /// Cancel all tasks in a queue, and remove its settings
 ///
-/// This also removes the queue's pause, rate limit and retention. Its finished tasks, their logs and its statistics remain
+/// This also removes the queue's pause, rate limit, retention and the settings of its stages. Its finished tasks, their logs and its statistics remain
 /// until they expire (see `queue delete-logs`), and the next submit creates the queue again. If a filter is given or tasks are still running, the command
 /// only purges. It asks for confirmation; without a terminal, --yes is required.
+///
+/// With --stage as the only filter, it cancels that stage's tasks, and removes only that stage's settings.
 #[derive(Debug, Args)]
 pub struct DeleteQueue {
     #[command(flatten)]
@@ -84,32 +88,16 @@ impl PurgeQueue {
         };
         tasks.resolve_names(client, true).await?;
         celery::warn_before_cancel(&self.client, &tasks).await;
-        let whole_queue = TaskFilter {
+        let whole = TaskFilter {
             queue: self.queue.clone(),
+            stage: tasks.filter.stage.clone(),
             ..TaskFilter::default()
         };
         let is_delete = is_delete && !tasks.reach.dry_run;
-        let resets = is_delete && tasks.filter == whole_queue && tasks.extra.is_empty();
-        let name = escape_name(&self.queue);
-        if !(self.confirmation.yes || self.confirmation.should_ask() || tasks.reach.dry_run) {
-            return Err(CommandError::Usage(format!(
-                "this would cancel {} in the queue {name}{}; nothing was done\nhint: confirm with --yes",
-                tasks.describe_count(client).await?,
-                if resets {
-                    ", and remove its settings"
-                } else {
-                    ""
-                }
-            )));
-        }
-        if resets && self.confirmation.should_ask() {
-            let count = tasks.describe_count(client).await?;
-            confirm(&format!(
-                "Delete the queue {name}, with its settings and {count}?"
-            ))?;
-        } else {
-            bulk::confirm_cancel(&self.client, &tasks, &self.confirmation).await?;
-        }
+        let is_whole = is_delete && tasks.filter == whole && tasks.extra.is_empty();
+        let resets = is_whole && whole.stage.is_empty();
+        let removed = is_whole.then_some(whole.stage.as_str());
+        require_confirmation(&self.client, &tasks, &self.confirmation, removed).await?;
         let cancellation = match resets {
             true => bulk::Cancellation::Unannounced,
             false => bulk::Cancellation::Forced,
@@ -118,8 +106,65 @@ impl PurgeQueue {
         if !is_delete || !output.matched {
             return Ok(output);
         }
-        Ok(output.with_note(&delete_purged(self.client, self.queue, resets).await?))
+        let note = match is_whole && !resets {
+            true => delete_purged_stage(self.client, whole).await?,
+            false => delete_purged(self.client, self.queue, resets).await?,
+        };
+        Ok(output.with_note(&note))
     }
+}
+
+/// `removed` is the stage whose settings are removed too, or empty for those of the whole queue.
+async fn require_confirmation(
+    flags: &MutationFlags,
+    tasks: &BulkSelection,
+    confirmation: &ConfirmationFlag,
+    removed: Option<&str>,
+) -> Result<(), CommandError> {
+    let queue = format!("the queue {}", escape_name(&tasks.filter.queue));
+    let place = match removed {
+        None | Some("") => queue,
+        Some(stage) => format!("the stage {} of {queue}", escape_name(stage)),
+    };
+    if !(confirmation.yes || confirmation.should_ask() || tasks.reach.dry_run) {
+        return Err(CommandError::Usage(format!(
+            "this would cancel {} in {place}{}; nothing was done\nhint: confirm with --yes",
+            tasks.describe_count(&flags.client).await?,
+            removed.map_or("", |_| ", and remove its settings")
+        )));
+    }
+    if removed.is_some() && confirmation.should_ask() {
+        let count = tasks.describe_count(&flags.client).await?;
+        return confirm(&format!("Delete {place}, with its settings and {count}?"));
+    }
+    bulk::confirm_cancel(flags, tasks, confirmation).await
+}
+
+/// Removes the settings of the filter's stage if it is empty. Returns a note about the outcome.
+async fn delete_purged_stage(
+    flags: MutationFlags,
+    filter: TaskFilter,
+) -> Result<String, CommandError> {
+    let name = escape_name(&filter.stage);
+    let settings = get_queue(&flags, &filter.queue).await?.settings;
+    let settings = settings.unwrap_or_default();
+    let Some(stage) = find_stage(&settings, &filter.stage) else {
+        return Ok(format!(
+            "the stage {name} has no settings, and the queue keeps its own"
+        ));
+    };
+    let request = clear_stage_request(&filter.queue, &filter.stage);
+    if !list_tasks(&flags.client, filter).await?.0.is_empty() {
+        return Ok(format!(
+            "the stage {name} still has tasks, and keeps its settings\nhint: add --include-in-flight for running tasks"
+        ));
+    }
+    let flags = flags.without_idempotency_key();
+    flags.mutate(request, TaskService::set_queue).await?;
+    Ok(format!(
+        "removed the settings of {}",
+        format_stage(stage).trim_end()
+    ))
 }
 
 /// Removes the settings if the whole queue was purged and is empty. Returns a note about the outcome.

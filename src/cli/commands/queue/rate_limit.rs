@@ -3,7 +3,7 @@
 use corndogs_clock::durations;
 use corndogs_console::escape::escape_name;
 
-use crate::cli::commands::limit::fetch_limits;
+use crate::cli::commands::limit::{fetch_limits, owning_queue};
 use crate::cli::connection::client::ClientFlags;
 use crate::cli::flags::amounts::{parse_limit, parse_units, period_for_word};
 use crate::config::value::parse_seconds;
@@ -31,16 +31,12 @@ pub fn parse(text: &str) -> Result<RateLimit, String> {
     }
 }
 
-/// The `max_claims_per_s` that accompanies a rate limit, because scripts read that field. The
-/// sliding window is the stricter of the two.
-pub fn claims_per_second(rate: RateLimit) -> i64 {
-    if rate.per == 1 { rate.amount } else { 0 }
-}
-
-/// The named limit that enforces a queue's rate limit.
-pub fn named_limit(queue: &str, rate: RateLimit) -> Limit {
+/// The named limit that enforces a queue's rate limit. It has an unusual name if another limit has the usual one.
+pub async fn named_limit(client: &ClientFlags, queue: &str, rate: RateLimit) -> Limit {
+    let mut limits = fetch_queue_limits(client).await.into_iter();
+    let stored = limits.find(|limit| limit.stage.is_empty() && owning_queue(limit) == Some(queue));
     Limit {
-        name: format!("{queue}-rate-limit"),
+        name: stored.map_or_else(|| format!("{queue}-rate-limit"), |limit| limit.name),
         queues: vec![queue.to_owned()],
         amount: Some(rate.amount),
         per: rate.per,
@@ -72,8 +68,12 @@ pub fn describe_limit(limit: &Limit) -> String {
         true => String::new(),
         false => format!(" for each {}", escape_name(&limit.by.join("/"))),
     };
+    let stage = match limit.stage.as_str() {
+        "" => String::new(),
+        stage => format!(" in the stage {}", escape_name(stage)),
+    };
     format!(
-        "{}: {amount} {unit} {period}{keys}",
+        "{}: {amount} {unit} {period}{keys}{stage}",
         escape_name(&limit.name)
     )
 }

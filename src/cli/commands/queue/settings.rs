@@ -1,19 +1,22 @@
 //! Commands that change the settings of a queue.
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use corndogs_console::CommandError;
 use corndogs_console::notice::print_note;
 use corndogs_protocol::queue_settings::SCALARS;
 use serde::Serialize;
 
-use super::display::format_settings;
-use super::flags::SettingFlags;
+use super::display::{format_settings, format_stages};
+use super::flags::{QueueFlags, SharedFlags, StageFlags};
 use super::pause_target::PauseTarget;
+use super::stage::{clear_stage_request, find_stage, stage_request};
 use super::{rate_limit, retention};
 use crate::cli::commands::limit::add_key_hint;
 use crate::cli::connection::client::{MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::flags::confirmation::ConfirmationFlag;
+use crate::cli::flags::given::GivenFlags;
 use crate::cli::output::command_result::CommandOutput;
 use crate::cli::output::name_hints;
 use crate::cli::output::text_format::format_section;
@@ -27,13 +30,25 @@ use crate::proto::v1alpha1::{
 /// Only the given settings change, and `off` removes a limit. Limits apply across all workers. For limits per customer, across several queues or in
 /// other units, use `corndogs limit`.
 ///
+/// With --stage, the command sets the retries, lease, time limit, limits, acceptable wait and deadline of one stage of a
+/// pipeline. A stage inherits what it doesn't set from the queue, and the queue's limits apply in addition to its own.
+///
 /// A retention that would delete something now requires confirmation, or --yes.
 #[derive(Debug, Args)]
 pub struct SetQueue {
+    #[command(flatten)]
+    given: GivenFlags,
     /// The queue's name.
     queue: String,
+    /// Change only the settings of the stage whose tasks wait in this state.
+    #[arg(long, value_name = "STATE", value_parser = NonEmptyStringValueParser::new())]
+    stage: Option<String>,
     #[command(flatten)]
-    settings: SettingFlags,
+    shared: SharedFlags,
+    #[command(flatten)]
+    stage_flags: StageFlags,
+    #[command(flatten)]
+    queue_flags: QueueFlags,
     #[command(flatten)]
     confirmation: ConfirmationFlag,
     #[command(flatten)]
@@ -42,23 +57,49 @@ pub struct SetQueue {
 
 impl SetQueue {
     pub async fn run(self) -> Result<CommandOutput, CommandError> {
-        name_hints::warn_if_invisible([&self.queue]);
+        self.reject_misplaced_flag()?;
+        name_hints::warn_if_invisible([&self.queue].into_iter().chain(&self.stage));
         // The server replaces a backoff as a whole, so this reads the parts that are not given.
-        let old = match self.settings.retry_backoff.is_given() {
+        let old = match self.shared.retry_backoff.is_given() {
             true => get_queue(&self.client, &self.queue).await?.settings,
             false => None,
         };
-        let rate = self.settings.rate_limit;
-        let mut request = self
-            .settings
-            .into_request(self.queue, old.and_then(|old| old.default_retry_backoff))?;
-        if !self.confirmation.yes {
-            retention::confirm_deletions(&self.client.client, &request, &self.confirmation).await?;
+        let (old, client) = (old.unwrap_or_default(), &self.client.client);
+        if let Some(stage) = self.stage {
+            let backoff = find_stage(&old, &stage).and_then(|old| old.retry_backoff);
+            let change = self.stage_flags.into_change(stage, &self.shared, backoff)?;
+            unknown_queue::warn_if_no_stage(client, &self.queue, &change.stage).await;
+            return update_settings(stage_request(&self.queue, change), &self.client).await;
         }
-        request.rate_limit = rate;
-        let limit = rate.filter(|rate| rate.amount > 0);
-        let limit = limit.map(|rate| rate_limit::named_limit(&request.queue, rate));
-        update_settings(request, limit.as_slice(), &self.client).await
+        let backoff = old.default_retry_backoff;
+        let request = self
+            .queue_flags
+            .into_request(self.queue, &self.shared, backoff)?;
+        if !self.confirmation.yes {
+            retention::confirm_deletions(client, &request, &self.confirmation).await?;
+        }
+        update_settings(request, &self.client).await
+    }
+
+    fn reject_misplaced_flag(&self) -> Result<(), CommandError> {
+        let (misplaced, owner, remedy) = match self.stage {
+            Some(_) => (
+                self.given.first_of::<QueueFlags>(),
+                "the whole queue",
+                "set it in a separate command, without --stage",
+            ),
+            None => (
+                self.given.first_of::<StageFlags>(),
+                "a stage",
+                "add --stage STATE; tasks without a state of their own wait in submitted",
+            ),
+        };
+        match misplaced {
+            Some(flag) => Err(CommandError::Usage(format!(
+                "--{flag} is a setting of {owner}; nothing was done\nhint: {remedy}"
+            ))),
+            None => Ok(()),
+        }
     }
 }
 
@@ -89,6 +130,10 @@ pub async fn reset_settings(
             .set(&mut request, Some(setting.to_requested(0)));
     }
     client.mutate(request, TaskService::set_queue).await?;
+    for stage in &old.stages {
+        let request = clear_stage_request(&queue, &stage.stage);
+        client.mutate(request, TaskService::set_queue).await?;
+    }
     for part in PauseTarget::paused_parts(&old) {
         let request = part.resume_request(queue.clone());
         client.mutate(request, TaskService::set_queue).await?;
@@ -117,17 +162,23 @@ pub async fn get_queue(
 
 pub async fn update_settings(
     request: SetQueueRequest,
-    limits: &[Limit],
     client: &MutationFlags,
 ) -> Result<CommandOutput, CommandError> {
     let changed = client.mutate(request.clone(), TaskService::set_queue).await;
     let response = changed.map_err(add_key_hint)?;
     let settings = response.settings.as_ref();
+    let sets_rate = request.rate_limit.is_some() || request.max_claims_per_s.is_some();
+    let rate = settings.and_then(|saved| saved.rate_limit.filter(|_| sets_rate));
+    let limit = match rate {
+        Some(rate) => Some(rate_limit::named_limit(&client.client, &request.queue, rate).await),
+        None => None,
+    };
+    let limits = limit.as_slice();
     let answer = client.render(&SavedSettings { settings, limits }, |_| {
         let limits = limits.iter().map(rate_limit::describe_limit);
         let limits = limits.map(|limit| format_section("limits", &limit));
         settings
-            .map(|settings| format_settings(settings, &response.retries))
+            .map(|settings| format_settings(settings, &response.retries) + &format_stages(settings))
             .into_iter()
             .chain(limits)
             .collect()
@@ -147,6 +198,8 @@ fn idle_setting_note(settings: &QueueSettings) -> Option<&'static str> {
         Some("the limit per group has no effect until --group-by defines the groups")
     } else if !settings.weights.is_empty() && !settings.fair {
         Some("weights have no effect until --fair enables fair scheduling")
+    } else if settings.order_by.is_empty() && settings.stages.iter().any(|it| it.releases_key) {
+        Some("--releases-key has no effect until --order-by defines the ordering key")
     } else {
         None
     }

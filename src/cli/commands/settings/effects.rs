@@ -9,7 +9,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use super::objects::{CONCURRENT_CALLS, Kind, Settings};
 use super::plan::{Change, KeyChange, Plan};
-use crate::cli::commands::limit::fetch_limits;
+use super::stage_effects::{self, time_limit};
+use crate::cli::commands::limit::{fetch_limits, owning_queue};
 use crate::cli::commands::queue::affected_tasks::{PAGE_SIZE, ago, count, get_queue, list_tasks};
 use crate::cli::commands::queue::retention;
 use crate::cli::connection::client::ClientFlags;
@@ -65,13 +66,14 @@ impl Cluster<'_> {
                 change.effects.extend(lifted_restrictions(&old, change));
                 change.effects.extend(rejected_submits(&old, &new));
                 change.effects.extend(self.running_tasks(&old, &new).await?);
-                let limit = format!("{name}-rate-limit");
-                if new.rate_limit != self.current.queue(name).rate_limit {
-                    change.effects.extend(self.blocked_keys(&limit).await?);
-                }
+                change.effects.extend(self.own_limits(name).await?);
+                let of_stages = stage_effects::describe(self.client, &old, &new).await?;
+                change.effects.extend(of_stages);
             }
             Kind::Limit => {
-                change.effects = self.blocked_keys(name).await?;
+                change.effects = self
+                    .blocked_keys(name, self.wanted.limits.get(name))
+                    .await?;
                 change.effects.extend(self.released_queues(name).await?);
             }
             Kind::Schedule => {
@@ -82,6 +84,29 @@ impl Cluster<'_> {
         let unused = self.unused_queues(change).await?;
         change.effects.extend(unused);
         Ok(())
+    }
+
+    /// The effects of changing the limits that enforce the settings of a queue and its stages.
+    async fn own_limits(&self, queue: &str) -> Result<Vec<String>, CommandError> {
+        let mut effects = Vec::new();
+        let limits = self.current.limits.values();
+        for old in limits.filter(|limit| owning_queue(limit) == Some(queue)) {
+            // The names can differ, because they depend on the other limits.
+            let new = self.wanted.limits.values().find(|new| {
+                (&new.queues, &new.stage, new.per > 0) == (&old.queues, &old.stage, old.per > 0)
+                    && owning_queue(new).is_some()
+            });
+            if new.is_some_and(|new| (new.amount, new.per) == (old.amount, old.per)) {
+                continue;
+            }
+            let place = match old.stage.as_str() {
+                "" => String::new(),
+                stage => format!(" in the stage {}", escape_name(stage)),
+            };
+            let blocked = self.blocked_keys(&old.name, new).await?;
+            effects.extend(blocked.into_iter().map(|effect| effect + &place));
+        }
+        Ok(effects)
     }
 
     /// Warns about newly named queues that have never had a task, most of which are typos.
@@ -170,17 +195,21 @@ impl Cluster<'_> {
         } else {
             0
         };
+        let is_shorter = |stage: &str| is_lower(time_limit(&own, stage), time_limit(new, stage));
+        let mut stages = own.stages.iter().chain(&new.stages);
         let has_lower_limit = is_lower(group_limit, new.max_in_flight_per_group)
-            || is_lower(own.time_limit, new.time_limit);
+            || is_lower(own.time_limit, new.time_limit)
+            || stages.any(|stage| is_shorter(&stage.stage));
         if running == 0 || !has_lower_limit {
             return Ok(effects);
         }
         let (tasks, has_more) = self.list_running(&new.queue).await?;
-        if is_lower(own.time_limit, new.time_limit) {
-            let late = tasks
-                .iter()
-                .filter(|task| task.claim_time < ago(old, new.time_limit));
-            let late = count(late.count(), has_more, "running");
+        let late = tasks.iter().filter(|listed| {
+            let stage = listed.task.as_ref().map_or("", |task| task.stage.as_str());
+            is_shorter(stage) && listed.claim_time < ago(old, time_limit(new, stage))
+        });
+        if let late @ 1.. = late.count() {
+            let late = count(late, has_more, "running");
             effects.extend(late.map(|tasks| format!("would end the attempt of {tasks}, unless a recent step restarted the time limit")));
         }
         let groups = usage_by_key(&tasks, std::slice::from_ref(&new.group_by), "");
@@ -192,7 +221,11 @@ impl Cluster<'_> {
         Ok(effects)
     }
 
-    async fn blocked_keys(&self, name: &str) -> Result<Vec<String>, CommandError> {
+    async fn blocked_keys(
+        &self,
+        name: &str,
+        new: Option<&Limit>,
+    ) -> Result<Vec<String>, CommandError> {
         let old = self.current.limits.get(name);
         let uses = match old {
             Some(_) => {
@@ -203,7 +236,7 @@ impl Cluster<'_> {
             None => Vec::new(),
         };
         let uses = uses.into_iter().filter(|used| used.queue.is_empty());
-        let Some(new) = self.wanted.limits.get(name) else {
+        let Some(new) = new else {
             let ends_pause = uses.clone().any(|used| used.paused_until != 0);
             let waiting: i64 = uses.map(|used| used.waiting).sum();
             let waiting = count(usize::try_from(waiting).unwrap_or(0), false, "waiting");
@@ -214,8 +247,8 @@ impl Cluster<'_> {
         let mut usage: Vec<_> = uses
             .map(|used| (used.key, used.reserved + used.spent, used.amount))
             .collect();
-        // A new limit counts the running tasks, but not earlier claims.
-        if old.is_none() && new.per == 0 {
+        // A new limit counts the running tasks, but not earlier claims. That of a stage counts neither.
+        if old.is_none() && new.per == 0 && new.stage.is_empty() {
             let (mut tasks, all) = (Vec::new(), [String::new()]);
             for queue in if new.queues.is_empty() {
                 &all[..]

@@ -8,16 +8,17 @@ use std::path::Path;
 use clap::{Args, FromArgMatches};
 use corndogs_console::CommandError;
 use corndogs_console::escape::{escape_control, escape_name};
-use toml::de::DeTable;
+use toml::de::{DeTable, DeValue};
 use toml_parser::lexer::TokenKind;
 
-use super::flag_table::{FlagTable, KeyOffsets, Problem, fold};
+use super::flag_table::{FlagTable, KeyOffsets, Problem, STAGE, fold, is_stage_key, stage_header};
 use super::objects::{Id, Kind};
+use super::writes::Write;
 use crate::cli::commands::limit::LimitFlags;
-use crate::cli::commands::queue::SettingFlags;
+use crate::cli::commands::queue::{QueueFlags, SharedFlags, StageFlags, stage_request};
 use crate::cli::commands::schedule::ScheduleFlags;
 use crate::config::toml_text;
-use crate::proto::v1alpha1::{Limit, Schedule, SetQueueRequest};
+use crate::proto::v1alpha1::{Limit, RateLimit, Schedule, SetQueueRequest};
 use crate::reload::normalize_text;
 
 pub const MAX_FILE_BYTES: usize = 32 << 20;
@@ -28,21 +29,53 @@ const MAX_TABLES_PER_OBJECT: usize = 12;
 const MAX_REPORTED_PROBLEMS: usize = 20;
 /// Longer lines of an error message are truncated, because they quote the file.
 const MAX_MESSAGE_CHARS: usize = 500;
+const DECLARED_TWICE: &str = "is declared twice; remove one";
+const UNNAMED_STAGE: &str =
+    "must be a table; name the stage in the header, as in [queue.NAME.stage.STATE]";
 
 #[derive(Args)]
 struct QueueTable {
     name: String,
     #[command(flatten)]
-    settings: SettingFlags,
+    shared: SharedFlags,
+    #[command(flatten)]
+    own: QueueFlags,
 }
 
 impl QueueTable {
-    fn into_request(self) -> Result<SetQueueRequest, CommandError> {
-        Ok(SetQueueRequest {
-            rate_limit: self.settings.rate_limit,
-            ..self.settings.into_request(self.name, None)?
-        })
+    /// `max-claims-per-s` is the queue's rate limit. Beside a different one it is an ordinary limit, the same that the server
+    /// creates for such a queue when the cluster reaches version 11.
+    fn into_objects(self) -> Result<(SetQueueRequest, Option<Limit>), CommandError> {
+        let mut request = self.own.into_request(self.name, &self.shared, None)?;
+        let Some(amount @ 1..) = request.max_claims_per_s.take() else {
+            return Ok((request, None));
+        };
+        let rate = RateLimit { amount, per: 1 };
+        if request
+            .rate_limit
+            .is_none_or(|other| other.amount == 0 || other == rate)
+        {
+            request.rate_limit = Some(rate);
+            return Ok((request, None));
+        }
+        let second = Limit {
+            name: format!("{}-claims-per-second", request.queue),
+            queues: vec![request.queue.clone()],
+            amount: Some(amount),
+            per: 1,
+            ..Limit::default()
+        };
+        Ok((request, Some(second)))
     }
+}
+
+#[derive(Args)]
+struct StageTable {
+    name: String,
+    #[command(flatten)]
+    shared: SharedFlags,
+    #[command(flatten)]
+    own: StageFlags,
 }
 
 /// The additional keys preserve the retry defaults with which client libraries create schedules.
@@ -84,6 +117,9 @@ pub struct SettingsFile {
     text: String,
     /// The offsets of each object's header and keys.
     offsets: BTreeMap<Id, (usize, KeyOffsets)>,
+    /// The same for each stage, by queue and stage.
+    stage_offsets: BTreeMap<(String, String), (usize, KeyOffsets)>,
+    /// A request for each queue, and then one for each of their stages.
     pub queues: Vec<SetQueueRequest>,
     pub limits: Vec<Limit>,
     pub schedules: Vec<Schedule>,
@@ -151,28 +187,106 @@ impl SettingsFile {
     fn add_section(&mut self, kind: Kind, tables: &DeTable, problems: &mut Vec<Problem>) {
         match kind {
             Kind::Queue => {
-                let queues = self.parse_section(kind, tables, QueueTable::into_request, problems);
-                self.queues.extend(queues);
+                let parser = FlagTable::new::<QueueTable>(kind.name())
+                    .with_misplaced::<StageFlags>(
+                        "is a setting of a stage; move it to a table [queue.NAME.stage.STATE]",
+                    );
+                let convert = QueueTable::into_objects;
+                let queues = self.parse_section((kind, parser), tables, convert, problems);
+                for (queue, limit) in queues {
+                    let added = limit.map(|limit| self.add_implied_limit(&queue.queue, limit));
+                    problems.extend(added.and_then(Result::err));
+                    self.queues.push(queue);
+                }
+                self.add_stages(tables, problems);
             }
             Kind::Limit => {
-                let limits = self.parse_section(kind, tables, LimitFlags::into_limit, problems);
+                let parser = FlagTable::new::<LimitFlags>(kind.name());
+                let convert = LimitFlags::into_limit;
+                let limits = self.parse_section((kind, parser), tables, convert, problems);
                 self.limits.extend(limits);
             }
             Kind::Schedule => {
-                let new = self.parse_section(kind, tables, ScheduleTable::into_schedule, problems);
+                let parser = FlagTable::new::<ScheduleTable>(kind.name());
+                let convert = ScheduleTable::into_schedule;
+                let new = self.parse_section((kind, parser), tables, convert, problems);
                 self.schedules.extend(new);
             }
         }
     }
 
+    fn add_implied_limit(&mut self, queue: &str, limit: Limit) -> Result<(), Problem> {
+        let (id, queue) = (Kind::Limit.id(&limit.name), Kind::Queue.id(queue));
+        if self.names(&id) {
+            return Err(self.problem(
+                &queue,
+                &format!("max-claims-per-s: repeats {id}; remove one"),
+            ));
+        }
+        let at = self.offsets.get(&queue).map_or(0, |(at, _)| *at);
+        self.offsets.insert(id, (at, KeyOffsets::new()));
+        self.limits.push(limit);
+        Ok(())
+    }
+
+    fn add_stages(&mut self, queues: &DeTable, problems: &mut Vec<Problem>) {
+        let mut parser = FlagTable::new::<StageTable>(STAGE).with_misplaced::<QueueFlags>(
+            "is a setting of the whole queue; move it to the queue's table",
+        );
+        for (queue, keys) in queues {
+            let queue: &str = queue.get_ref();
+            let keys = keys.get_ref().as_table().into_iter().flatten();
+            for (key, stages) in keys.filter(|(key, _)| is_stage_key(key.get_ref())) {
+                let Some(stages) = stages.get_ref().as_table() else {
+                    let id = Kind::Queue.id(queue);
+                    problems.push((key.span().start, format!("{id} {STAGE}: {UNNAMED_STAGE}")));
+                    continue;
+                };
+                for (stage, table) in stages {
+                    if problems.len() > MAX_REPORTED_PROBLEMS {
+                        return;
+                    }
+                    let header: (&str, usize) = (stage.get_ref(), stage.span().start);
+                    let added = self.add_stage(&mut parser, queue, header, table.get_ref());
+                    problems.extend(added.err());
+                }
+            }
+        }
+    }
+
+    fn add_stage(
+        &mut self,
+        parser: &mut FlagTable,
+        queue: &str,
+        (stage, at): (&str, usize),
+        table: &DeValue,
+    ) -> Result<(), Problem> {
+        let (header, key) = (
+            stage_header(queue, stage),
+            (queue.to_owned(), stage.to_owned()),
+        );
+        let parsed = match table.as_table() {
+            _ if self.stage_offsets.contains_key(&key) => Err((at, DECLARED_TWICE.to_owned())),
+            Some(table) => parser.parse::<StageTable>((stage, at), table),
+            None => Err((at, UNNAMED_STAGE.to_owned())),
+        };
+        let (flags, offsets) = parsed.map_err(|(at, why)| (at, format!("{header} {why}")))?;
+        let offsets = (at, offsets);
+        let change = flags.own.into_change(flags.name, &flags.shared, None);
+        let change =
+            change.map_err(|error| locate(&header, Some(&offsets), &in_file_terms(error)))?;
+        self.stage_offsets.insert(key, offsets);
+        self.queues.push(stage_request(queue, change));
+        Ok(())
+    }
+
     fn parse_section<F: Args + FromArgMatches, T>(
         &mut self,
-        kind: Kind,
+        (kind, mut parser): (Kind, FlagTable),
         tables: &DeTable,
         convert: fn(F) -> Result<T, CommandError>,
         problems: &mut Vec<Problem>,
     ) -> Vec<T> {
-        let mut parser = FlagTable::new::<F>(kind.name());
         let mut objects = Vec::new();
         for (name, table) in tables {
             if problems.len() > MAX_REPORTED_PROBLEMS {
@@ -180,9 +294,7 @@ impl SettingsFile {
             }
             let (id, at) = (kind.id(name.get_ref()), name.span().start);
             let parsed = match table.get_ref().as_table() {
-                _ if self.offsets.contains_key(&id) => {
-                    Err((at, "is declared twice; remove one".to_owned()))
-                }
+                _ if self.offsets.contains_key(&id) => Err((at, DECLARED_TWICE.to_owned())),
                 Some(table) => parser.parse((&id.name, at), table),
                 None => Err((
                     at,
@@ -202,10 +314,7 @@ impl SettingsFile {
             self.offsets.insert(id.clone(), (at, offsets));
             match convert(flags) {
                 Ok(object) => objects.push(object),
-                Err(CommandError::Usage(why) | CommandError::Failed(why)) => {
-                    problems
-                        .push(self.problem(&id, &why.replace("--", "").replace("\nhint:", ";")));
-                }
+                Err(error) => problems.push(self.problem(&id, &in_file_terms(error))),
             }
         }
         objects
@@ -225,19 +334,23 @@ impl SettingsFile {
             .is_some_and(|(_, keys)| keys.contains_key(key))
     }
 
-    /// Locates a rejection, which starts with a key or with a field of the protocol, as in `task.queue: too long`.
+    /// Locates a rejection in an object's table.
     pub fn problem(&self, id: &Id, rejection: &str) -> Problem {
-        let Some((header_at, keys)) = self.offsets.get(id) else {
-            return (usize::MAX, format!("{id} {rejection}"));
+        locate(&id.to_string(), self.offsets.get(id), rejection)
+    }
+
+    /// Locates the rejection of a write, which may concern a stage.
+    pub fn write_problem(&self, id: &Id, write: &Write, rejection: &str) -> Problem {
+        let stage = match write {
+            Write::Queue(request) => request.stage.as_ref(),
+            _ => None,
         };
-        let (field, why) = rejection.split_once(": ").unwrap_or(("", rejection));
-        let (name, entry) = field.split_at(field.find('[').unwrap_or(field.len()));
-        let name = fold(&name.replace("amounts", "for").replace("backoff.", ""));
-        let named = keys.iter().filter(|(key, _)| name.contains(&fold(key)));
-        match named.max_by_key(|(key, _)| key.len()) {
-            Some((key, at)) => (*at, format!("{id} {key}{entry}: {why}")),
-            None => (*header_at, format!("{id} {rejection}")),
-        }
+        let Some(change) = stage else {
+            return self.problem(id, rejection);
+        };
+        let key = (id.name.clone(), change.stage.clone());
+        let header = stage_header(&id.name, &change.stage);
+        locate(&header, self.stage_offsets.get(&key), rejection)
     }
 
     /// Fails if there are problems.
@@ -259,6 +372,27 @@ impl SettingsFile {
         }
         Err(CommandError::Usage(message))
     }
+}
+
+/// Locates a rejection, which starts with a key or with a field of the protocol, as in `task.queue: too long`.
+fn locate(header: &str, offsets: Option<&(usize, KeyOffsets)>, rejection: &str) -> Problem {
+    let Some((header_at, keys)) = offsets else {
+        return (usize::MAX, format!("{header} {rejection}"));
+    };
+    let (field, why) = rejection.split_once(": ").unwrap_or(("", rejection));
+    let (name, entry) = field.split_at(field.find('[').unwrap_or(field.len()));
+    let name = name.replace("stage.claim", "default_claim");
+    let name = fold(&name.replace("amounts", "for").replace("backoff.", ""));
+    let named = keys.iter().filter(|(key, _)| name.contains(&fold(key)));
+    match named.max_by_key(|(key, _)| key.len()) {
+        Some((key, at)) => (*at, format!("{header} {key}{entry}: {why}")),
+        None => (*header_at, format!("{header} {rejection}")),
+    }
+}
+
+/// Turns an error about flags into one line about keys.
+fn in_file_terms((CommandError::Usage(why) | CommandError::Failed(why)): CommandError) -> String {
+    why.replace("--", "").replace("\nhint:", ";")
 }
 
 /// Counts the tables and lists without building them. Neighboring keys such as `for.a` and `for.b` share one.

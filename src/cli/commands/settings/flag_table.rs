@@ -1,6 +1,6 @@
 //! Parses a TOML table with the flags of a command, so that a key means the same as its flag.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error as _;
 use std::num::ParseIntError;
 
@@ -18,6 +18,9 @@ use crate::config::value::QuotedValue;
 
 /// Larger floats may have been rounded.
 const MAX_EXACT_FLOAT: f64 = 9_007_199_254_740_991.0;
+
+/// The key of a queue's table that contains the tables of its stages, and the kind of those tables.
+pub const STAGE: &str = "stage";
 
 /// A mistake, and its byte offset in the file.
 pub type Problem = (usize, String);
@@ -37,6 +40,8 @@ pub struct FlagTable {
     command: Command,
     /// The name and shape of each flag, by its folded spellings.
     flags: BTreeMap<String, (String, Shape)>,
+    /// The folded keys that belong into another kind of table, and the remedy for them.
+    misplaced: (BTreeSet<String>, &'static str),
 }
 
 /// One occurrence of a flag.
@@ -63,10 +68,26 @@ impl FlagTable {
             }
         }
         let command = command.mut_args(adapt).no_binary_name(true);
-        Self { command, flags }
+        Self {
+            command,
+            flags,
+            misplaced: Default::default(),
+        }
     }
 
-    /// Parses the table of the object `name`, whose header is at the offset `at`.
+    /// Makes the error for one of the flags `F` name a remedy, instead of a similar key.
+    pub fn with_misplaced<F: Args>(mut self, remedy: &'static str) -> Self {
+        let others = F::augment_args(Command::new(""));
+        let keys = others.get_arguments().filter_map(Arg::get_long).map(fold);
+        self.misplaced = (keys.collect(), remedy);
+        self
+    }
+
+    fn has_stages(&self) -> bool {
+        self.command.get_name() == "queue"
+    }
+
+    /// Parses the table of the object `name`, whose header is at the offset `at`. It skips a queue's stages.
     pub fn parse<F: FromArgMatches>(
         &mut self,
         (name, at): (&str, usize),
@@ -75,6 +96,9 @@ impl FlagTable {
         let (mut words, mut offsets) = (Vec::new(), KeyOffsets::new());
         for (key, value) in table {
             let (key, at) = (key.get_ref(), key.span().start);
+            if self.has_stages() && is_stage_key(key) {
+                continue;
+            }
             let Some((flag, shape)) = self.flags.get(&fold(key)) else {
                 return Err((at, self.describe_unknown(name, key, value.get_ref())));
             };
@@ -97,21 +121,43 @@ impl FlagTable {
     }
 
     fn describe_unknown(&self, name: &str, key: &str, value: &DeValue) -> String {
-        let kind = self.command.get_name();
+        let (shown, (misplaced, remedy)) = (escape_name(key), &self.misplaced);
+        if misplaced.contains(&fold(key)) {
+            return format!("{shown}: {remedy}");
+        }
+        let (header, noun, option) = match self.command.get_name() {
+            STAGE => ("queue.NAME.stage", "queue", " --stage"),
+            kind => (kind, kind, ""),
+        };
         let names = self.flags.values().map(|(name, _)| name.clone());
+        let names = names.chain(self.has_stages().then(|| STAGE.to_owned()));
         let remedy = match did_you_mean(&key.replace('_', "-"), names) {
             _ if fold(key) == "paused" => {
-                format!("; use `corndogs {kind} pause`, which a file never undoes")
+                format!("; use `corndogs {noun} pause{option}`, which a file never undoes")
             }
             similar if !similar.is_empty() => similar,
             _ if value.is_table() => {
                 let quoted = escape_name(&quote_key(&format!("{name}.{key}")));
-                format!("; a name with a dot needs quotes, as in [{kind}.{quoted}]")
+                let stage = match self.has_stages() {
+                    true => format!(", and a stage is {}", stage_header(name, key)),
+                    false => String::new(),
+                };
+                format!("; a name with a dot needs quotes, as in [{header}.{quoted}]{stage}")
             }
-            _ => format!("; the keys are the options of `corndogs {kind} set`"),
+            _ => format!("; the keys are the options of `corndogs {noun} set{option}`"),
         };
-        format!("{}: unknown key{remedy}", escape_name(key))
+        format!("{shown}: unknown key{remedy}")
     }
+}
+
+pub fn is_stage_key(key: &str) -> bool {
+    fold(key).trim_end_matches('s') == STAGE
+}
+
+/// The header of a stage's table, for messages.
+pub fn stage_header(queue: &str, stage: &str) -> String {
+    let [queue, stage] = [queue, stage].map(|name| escape_name(&quote_key(name)));
+    format!("[queue.{queue}.{STAGE}.{stage}]")
 }
 
 /// Removes the differences between `max-attempts`, `max_attempts` and `maxAttempts`.
@@ -127,7 +173,7 @@ fn adapt(arg: Arg) -> Arg {
         Some("metadata") => {
             arg.value_parser(|pair: &str| serde_json::from_str::<(String, String)>(pair))
         }
-        Some("rate-limit") => arg.conflicts_with(Resettable::<clap::Id>::Reset),
+        Some("max-claims-per-s") => arg.conflicts_with(Resettable::<clap::Id>::Reset),
         _ if arg.get_value_delimiter().is_some() => arg
             .value_delimiter(None)
             .value_parser(value_parser!(String)),

@@ -9,32 +9,29 @@ use corndogs_clock::durations;
 use corndogs_protocol::queue_settings::{SCALARS, Unit};
 use toml::Value;
 
-use crate::cli::commands::queue::{NEW_BACKOFF, claims_per_second, setting_key};
+use crate::cli::commands::limit::separate_claims_per_s;
+use crate::cli::commands::queue::{NEW_BACKOFF, deadline_state, setting_key};
+use crate::cli::flags::filter::DEAD;
 use crate::cli::flags::request_fields::FUNCTION_KEY;
 use crate::config::value::parse_seconds;
 use crate::proto::v1alpha1::{
-    Limit, MissedTicks, QueueSettings, RetryBackoff, Schedule, SubmitTaskRequest, UniqueMode,
+    Limit, MissedTicks, QueueSettings, RateLimit, RetryBackoff, Schedule, StageSettings,
+    SubmitTaskRequest, UniqueMode,
 };
 
-/// An object's keys in the order of the export. The entries of a table have dotted keys, such as `for.acme`.
+/// An object's keys in the order of the export. The entries of a table have dotted keys, such as `for.acme`
+/// or `stage.review.max-wait`.
 #[derive(Debug, Default, PartialEq)]
 pub struct Keys(pub Vec<(String, Value)>);
 
 impl Keys {
     pub fn of_queue(queue: &QueueSettings) -> Self {
         let (mut keys, mut queue) = (Self::default(), queue.clone());
-        if let Some(rate) = queue.rate_limit {
-            let period = match durations::compact(rate.per).as_str() {
-                "1s" => "s".to_owned(),
-                "1m" => "min".to_owned(),
-                "1h" => "h".to_owned(),
-                other => other.to_owned(),
-            };
-            keys.add("rate-limit", format!("{}/{period}", rate.amount));
-            if queue.max_claims_per_s == claims_per_second(rate) {
-                queue.max_claims_per_s = 0;
-            }
+        if let (None, amount @ 1..) = (queue.rate_limit, queue.max_claims_per_s) {
+            queue.rate_limit = Some(RateLimit { amount, per: 1 });
         }
+        queue.max_claims_per_s = separate_claims_per_s(&queue);
+        keys.add_rate(queue.rate_limit);
         keys.add_unless_default("group-by", queue.group_by.clone());
         keys.add_unless_default("order-by", queue.order_by.clone());
         for scalar in SCALARS {
@@ -52,12 +49,39 @@ impl Keys {
         }
         keys.add_backoff(queue.default_retry_backoff);
         keys.add_table("weight", &queue.weights);
+        for stage in &queue.stages {
+            let table = quote_key(&stage.stage);
+            for (key, value) in Self::of_stage(stage).0 {
+                keys.add(&format!("stage.{table}.{key}"), value);
+            }
+        }
+        keys
+    }
+
+    fn of_stage(stage: &StageSettings) -> Self {
+        let mut keys = Self::default();
+        keys.add_unless_default("max-attempts", stage.max_attempts);
+        keys.add_backoff(stage.retry_backoff);
+        keys.add_duration("default-claim-timeout", stage.claim_timeout);
+        keys.add_duration("time-limit", stage.time_limit);
+        keys.add_unless_default("max-in-flight", stage.max_in_flight);
+        keys.add_rate(stage.rate_limit);
+        match stage.acceptable_wait {
+            ..0 => keys.add("acceptable-wait", "off"),
+            seconds => keys.add_duration("acceptable-wait", seconds),
+        }
+        keys.add_duration("max-wait", stage.max_wait);
+        if deadline_state(stage) != DEAD {
+            keys.add("after-max-wait", deadline_state(stage));
+        }
+        keys.add_unless_default("releases-key", stage.releases_key);
         keys
     }
 
     pub fn of_limit(limit: &Limit) -> Self {
         let mut keys = Self::default();
         keys.add_unless_default("queue", limit.queues.clone());
+        keys.add_unless_default("stage", limit.stage.clone());
         keys.add_unless_default("by", limit.by.clone());
         keys.add_unless_default("unit", limit.unit.clone());
         keys.add_unless_default("amount", limit.amount());
@@ -146,6 +170,17 @@ impl Keys {
             }
             Err(_) => self.add_unless_default(key, seconds),
         }
+    }
+
+    fn add_rate(&mut self, rate: Option<RateLimit>) {
+        let Some(rate) = rate else { return };
+        let period = match durations::compact(rate.per).as_str() {
+            "1s" => "s".to_owned(),
+            "1m" => "min".to_owned(),
+            "1h" => "h".to_owned(),
+            other => other.to_owned(),
+        };
+        self.add("rate-limit", format!("{}/{period}", rate.amount));
     }
 
     fn add_backoff(&mut self, backoff: Option<RetryBackoff>) {

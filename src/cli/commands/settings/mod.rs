@@ -12,6 +12,7 @@ mod plan;
 mod replica;
 mod report;
 mod retention;
+mod stage_effects;
 mod writes;
 
 use std::path::PathBuf;
@@ -35,7 +36,7 @@ use crate::config::value::parse_duration;
 verbs! {
     /// Export, compare and apply a file of queues, limits and schedules
     ///
-    /// The file is TOML, with tables such as `[queue.mail]`, `[limit.calls]` and `[schedule.nightly]`. Their keys are the options of
+    /// The file is TOML, with tables such as `[queue.mail]`, `[queue.docs.stage.review]`, `[limit.calls]` and `[schedule.nightly]`. Their keys are the options of
     /// `queue set`, `limit set` and `schedule set`.
     SettingsCommand {
         Export(ExportSettings),

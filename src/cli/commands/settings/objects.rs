@@ -9,7 +9,7 @@ use serde::Serialize;
 use tonic::{Code, Request, Response};
 
 use super::keys::{Keys, quote_key};
-use crate::cli::commands::limit::{fetch_limits, fetch_queues};
+use crate::cli::commands::limit::{fetch_limits, fetch_queues, owning_queue};
 use crate::cli::commands::schedule::fetch_all_schedules;
 use crate::cli::connection::client::{ClientFlags, ScheduleService};
 use crate::cli::connection::permissions::Permissions;
@@ -77,7 +77,7 @@ impl Settings {
             settings.queues.insert(queue.queue.clone(), queue);
         }
         for limit in limits {
-            if let Some(name) = rate_limited_queue(&limit) {
+            if let Some(name) = owning_queue(&limit).filter(|_| limit.stage.is_empty()) {
                 let (amount, per) = (limit.amount(), limit.per);
                 let mut queue = settings.queue(name);
                 queue.rate_limit = Some(RateLimit { amount, per });
@@ -162,12 +162,11 @@ impl Settings {
         schedules.map(|schedule| Kind::Schedule.id(&schedule.name))
     }
 
-    /// The objects that a file can own: all except applications' schedules, and those of queues' rate limits that
-    /// `includes_rate_limit` rejects.
-    pub fn ids(&self, includes_rate_limit: impl Fn(&Limit) -> bool) -> impl Iterator<Item = Id> {
+    /// The objects that a file can own: all except applications' schedules, and the limits of queues' and stages' settings
+    /// that `includes_setting` rejects.
+    pub fn ids(&self, includes_setting: impl Fn(&Limit) -> bool) -> impl Iterator<Item = Id> {
         let limits = self.limits.values();
-        let limits =
-            limits.filter(move |l| rate_limited_queue(l).is_none() || includes_rate_limit(l));
+        let limits = limits.filter(move |l| owning_queue(l).is_none() || includes_setting(l));
         let schedules = self.schedules.values().filter(|s| !is_applications(s));
         (self.queues.keys().map(|name| Kind::Queue.id(name)))
             .chain(limits.map(|limit| Kind::Limit.id(&limit.name)))
@@ -179,8 +178,16 @@ impl Settings {
             "# Queues, limits and schedules, for `corndogs settings apply`.\n".to_owned();
         for id in self.ids(needs_own_table).filter(includes) {
             let Some(keys) = self.keys(&id) else { continue };
-            _ = writeln!(text, "\n[{}.{}]", id.kind.name(), quote_key(&id.name));
-            for (key, value) in keys.0 {
+            let header = format!("{}.{}", id.kind.name(), quote_key(&id.name));
+            _ = writeln!(text, "\n[{header}]");
+            let mut last_stage = "";
+            for (key, value) in &keys.0 {
+                let of_stage = key.rsplit_once('.').filter(|_| key.starts_with("stage."));
+                let (stage, key) = of_stage.unwrap_or(("", key.as_str()));
+                if stage != last_stage {
+                    _ = writeln!(text, "\n[{header}.{stage}]");
+                    last_stage = stage;
+                }
                 if key == "paused" {
                     text += "# Every apply pauses it again. Remove the next line unless the pause is permanent.\n";
                 }
@@ -191,14 +198,7 @@ impl Settings {
     }
 }
 
-/// The queue whose `rate-limit` this limit enforces.
-fn rate_limited_queue(limit: &Limit) -> Option<&str> {
-    let queue = limit.name.strip_suffix("-rate-limit")?;
-    let is_whole = limit.queues == [queue] && limit.by.is_empty() && limit.unit.is_empty();
-    (is_whole && limit.per > 0 && limit.amount() > 0).then_some(queue)
-}
-
-/// Whether a queue's rate limit has options that the key `rate-limit` cannot express.
+/// Whether a limit that enforces a setting has options that the setting's key cannot express.
 pub fn needs_own_table(limit: &Limit) -> bool {
     limit.smooth() || limit.count_from_end()
 }

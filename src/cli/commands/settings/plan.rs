@@ -18,7 +18,7 @@ use super::objects::{
 use super::replica::{Replica, declared_settings};
 use super::retention::{KeptRetention, keep_if_deleting};
 use super::writes::{Write, to_request};
-use crate::cli::commands::limit::fetch_limits;
+use crate::cli::commands::limit::{fetch_limits, resembles_setting};
 use crate::cli::connection::client::ClientFlags;
 use crate::cli::connection::permissions::{OPERATE, Permissions, READ, covers};
 use crate::proto::v1alpha1::Schedule;
@@ -210,7 +210,7 @@ impl Plan {
         let is_unnamed =
             |id: &Id| !file.names(id) && covers(&reach.only_queues, &current.queues_of(id));
         self.application_schedules = current.application_schedules().filter(is_unnamed).collect();
-        // Any other rate limit of a queue ends with the key `rate-limit`.
+        // Any other limit that enforces a setting of a queue or stage ends with its key.
         let ids = current
             .ids(|limit| needs_own_table(limit) && self.wanted.limits.contains_key(&limit.name));
         ids.filter(|id| is_unnamed(id) && caller.may_prune(&current.scope(id)))
@@ -300,7 +300,10 @@ impl Plan {
         let new = self.wanted.schedules.keys();
         let new = new.filter(|name| !self.current.schedules.contains_key(*name));
         let exceeds_maximum = (self.current.schedules.len() + new.count()) as u64 > MAX_SCHEDULES;
+        let needs_its_name =
+            |name: &str| self.wanted.limits.get(name).is_some_and(resembles_setting);
         changes.sort_by_key(|change| match (change.id.kind, change.action) {
+            (Kind::Limit, Action::Create) if needs_its_name(&change.id.name) => -1,
             (Kind::Schedule, Action::Remove) if exceeds_maximum => 2,
             (Kind::Schedule, Action::Remove) => 4,
             (Kind::Schedule, _) => 3,
@@ -322,7 +325,7 @@ impl Plan {
                 match replica.apply(&write) {
                     Ok(()) => self.writes.push((id, write)),
                     Err(why) => {
-                        problems.push(file.problem(&id, &with_remedy(why)));
+                        problems.push(file.write_problem(&id, &write, &with_remedy(why)));
                         pending.push((id, write));
                     }
                 }
@@ -359,7 +362,7 @@ impl Plan {
                         .filter(|missed| changed.contains(&*missed.key))
                     {
                         let why = match &**key {
-                            "queue" | "by" | "unit" | "per" => {
+                            "queue" | "stage" | "by" | "unit" | "per" => {
                                 with_remedy(format!("{key}: {IMMUTABLE}; use a different name"))
                             }
                             _ => {

@@ -7,10 +7,12 @@ use corndogs_server::api::queues::{
 };
 
 use super::file::SettingsFile;
-use super::objects::{Kind, Settings};
+use super::objects::{Id, Kind, Settings};
 use super::writes::Write;
+use crate::cli::commands::limit::resembles_setting;
+use crate::cli::commands::queue::find_stage;
 use crate::proto::durable::{Command, LogEntry, RaiseVersion, command};
-use crate::proto::v1alpha1::SetQueueRequest;
+use crate::proto::v1alpha1::{Limit, QueueSettings, RateLimit, SetQueueRequest};
 use crate::queue::{self, Outcome};
 use crate::store::rows::Position;
 use crate::store::{MemoryStore, View};
@@ -34,8 +36,14 @@ impl Replica {
     /// rejected is then left out, and only the server checks it.
     pub fn copy_of(settings: &Settings) -> Self {
         let (mut replica, empty) = (Self::new(), Settings::default());
-        let ids = settings.ids(|_| true);
-        for id in ids.filter(|id| id.kind != Kind::Schedule) {
+        let mut ids = Vec::from_iter(
+            settings
+                .ids(|_| true)
+                .filter(|id| id.kind != Kind::Schedule),
+        );
+        // The queues then find their settings' limits under the same names as in the cluster.
+        ids.sort_by_key(|id| id.kind != Kind::Limit);
+        for id in ids {
             for write in Write::between(&empty, settings, &id) {
                 _ = replica.apply(&write);
             }
@@ -91,29 +99,58 @@ impl Replica {
 /// The file's queues and limits, as an empty cluster would save them.
 pub fn declared_settings(file: &SettingsFile) -> Result<Settings, CommandError> {
     let (mut replica, mut problems) = (Replica::new(), Vec::new());
-    let mut create = |id, write| {
+    let mut create = |id: Id, write: Write| {
         if let Err(why) = replica.apply(&write) {
-            problems.push(file.problem(&id, &why));
+            problems.push(file.write_problem(&id, &write, &why));
         }
     };
+    let (early, late): (Vec<&Limit>, Vec<&Limit>) = file
+        .limits
+        .iter()
+        .partition(|limit| resembles_setting(limit));
+    for limit in early {
+        create(
+            Kind::Limit.id(&limit.name),
+            Write::limit(limit.clone(), false),
+        );
+    }
     for queue in &file.queues {
         let write = Write::Queue(Box::new(queue.clone()));
         create(Kind::Queue.id(&queue.queue), write);
     }
-    for limit in &file.limits {
+    for limit in late {
         let write = Write::limit(limit.clone(), false);
         create(Kind::Limit.id(&limit.name), write);
     }
     file.reject(problems)?;
 
     let (settings, mut problems) = (replica.settings(), Vec::new());
-    for queue in &file.queues {
-        let saved = settings.queue(&queue.queue).rate_limit.unwrap_or_default();
-        if queue.rate_limit.unwrap_or(saved).amount != saved.amount {
-            let why = "rate-limit: differs from the amount of the limit QUEUE-rate-limit, which enforces it; make them equal";
-            problems.push(file.problem(&Kind::Queue.id(&queue.queue), why));
+    for request in &file.queues {
+        if let Some(key) = overridden_key(request, &settings.queue(&request.queue)) {
+            let why = format!(
+                "{key}: differs from the amount of the limit that enforces it, which has a table too; make them equal"
+            );
+            let write = Write::Queue(Box::new(request.clone()));
+            problems.push(file.write_problem(&Kind::Queue.id(&request.queue), &write, &why));
         }
     }
     file.reject(problems)?;
     Ok(settings)
+}
+
+/// The key of a queue or stage whose amount was not saved, because the table of a limit has changed it.
+fn overridden_key(request: &SetQueueRequest, saved: &QueueSettings) -> Option<&'static str> {
+    let differs = |requested: Option<RateLimit>, saved: Option<RateLimit>| {
+        requested.is_some_and(|rate| rate.amount != saved.unwrap_or_default().amount)
+    };
+    let Some(change) = &request.stage else {
+        return differs(request.rate_limit, saved.rate_limit).then_some("rate-limit");
+    };
+    let saved = find_stage(saved, &change.stage)
+        .cloned()
+        .unwrap_or_default();
+    match change.max_in_flight {
+        Some(amount) if amount.max(0) != saved.max_in_flight => Some("max-in-flight"),
+        _ => differs(change.rate_limit, saved.rate_limit).then_some("rate-limit"),
+    }
 }

@@ -10,11 +10,13 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use super::keys::time_zone;
 use super::objects::{CONCURRENT_CALLS, Id, Kind, Settings};
+use crate::cli::commands::limit::check_stage_support;
+use crate::cli::commands::queue::{clear_stage_request, find_stage, stage_request};
 use crate::cli::commands::schedule::fetch_schedule;
 use crate::cli::connection::client::{MutationFlags, ScheduleService, TaskService};
 use crate::proto::v1alpha1::{
     DeleteScheduleRequest, Limit, PutScheduleRequest, QueueSettings, Schedule, SetLimitRequest,
-    SetQueueRequest,
+    SetQueueRequest, SetStage, StageSettings,
 };
 use crate::queue::schedule_source::FILE;
 use crate::store::controls::MAX_WEIGHTS;
@@ -55,7 +57,12 @@ impl Write {
     async fn send(self, client: &MutationFlags) -> Result<(), CommandError> {
         match self {
             Self::Queue(set) => client.mutate(*set, TaskService::set_queue).await.map(drop),
-            Self::Limit(set) => client.mutate(*set, TaskService::set_limit).await.map(drop),
+            Self::Limit(set) => {
+                if let Some(limit) = &set.limit {
+                    check_stage_support(&client.client, limit).await?;
+                }
+                client.mutate(*set, TaskService::set_limit).await.map(drop)
+            }
             Self::Schedule(schedule) => put_schedule(client, *schedule).await,
             Self::DeleteSchedule(name) => {
                 let request = DeleteScheduleRequest { name };
@@ -92,7 +99,7 @@ fn change_queue(old: &QueueSettings, new: QueueSettings) -> Vec<Write> {
         queue: new.queue.clone(),
         ..SetQueueRequest::default()
     };
-    let mut request = named.clone();
+    let (mut request, stages) = (named.clone(), change_stages(old, &new));
     for scalar in SCALARS {
         let value = scalar.response.get(&new);
         let differs = value != scalar.response.get(old);
@@ -100,12 +107,9 @@ fn change_queue(old: &QueueSettings, new: QueueSettings) -> Vec<Write> {
             .request
             .set(&mut request, differs.then(|| scalar.to_requested(value)));
     }
-    // Each of these two can reset the other.
-    if new.rate_limit != old.rate_limit
-        || (new.rate_limit.is_some() && request.max_claims_per_s.is_some())
-    {
+    // A rate limit replaces `max_claims_per_s`.
+    if request.max_claims_per_s.take().is_some() || new.rate_limit != old.rate_limit {
         request.rate_limit = Some(new.rate_limit.unwrap_or_default());
-        request.max_claims_per_s = Some(new.max_claims_per_s).filter(|claims| *claims != 0);
     }
     if new.default_retry_backoff != old.default_retry_backoff {
         request.default_retry_backoff = Some(new.default_retry_backoff.unwrap_or_default());
@@ -119,9 +123,50 @@ fn change_queue(old: &QueueSettings, new: QueueSettings) -> Vec<Write> {
     request.group_by = Some(new.group_by).filter(|key| *key != old.group_by);
     let weights;
     (weights, request.weights) = change_entries(&old.weights, &new.weights, 0, MAX_WEIGHTS);
-    let first = (!weights.is_empty()).then_some(SetQueueRequest { weights, ..named });
-    let requests = first.into_iter().chain([request]);
+    let first = SetQueueRequest {
+        weights,
+        ..named.clone()
+    };
+    let requests = [first, request].into_iter().filter(|one| *one != named);
+    let requests = requests.chain(stages);
     requests.map(|one| Write::Queue(Box::new(one))).collect()
+}
+
+/// One request for each stage that differs.
+fn change_stages(old: &QueueSettings, new: &QueueSettings) -> Vec<SetQueueRequest> {
+    let (mut requests, defaults) = (Vec::new(), StageSettings::default());
+    for stage in &new.stages {
+        let before = find_stage(old, &stage.stage).unwrap_or(&defaults);
+        if before != stage {
+            requests.push(stage_request(&new.queue, change_stage(before, stage)));
+        }
+    }
+    let removed = old.stages.iter();
+    let removed = removed.filter(|stage| find_stage(new, &stage.stage).is_none());
+    requests.extend(removed.map(|stage| clear_stage_request(&new.queue, &stage.stage)));
+    requests
+}
+
+/// Sends only the settings that differ, because clearing the stage would discard the usage and pauses of its limits.
+fn change_stage(old: &StageSettings, new: &StageSettings) -> SetStage {
+    let duration = |old: i64, new: i64| (old != new).then_some(new);
+    let limit = |old: i64, new: i64| (old != new).then_some(if new == 0 { OFF } else { new });
+    let has_new_target = new.max_wait != 0 && new.after_max_wait != old.after_max_wait;
+    SetStage {
+        stage: new.stage.clone(),
+        max_attempts: limit(old.max_attempts, new.max_attempts),
+        retry_backoff: (new.retry_backoff != old.retry_backoff)
+            .then(|| new.retry_backoff.unwrap_or_default()),
+        claim_timeout: duration(old.claim_timeout, new.claim_timeout),
+        time_limit: duration(old.time_limit, new.time_limit),
+        max_in_flight: limit(old.max_in_flight, new.max_in_flight),
+        rate_limit: (new.rate_limit != old.rate_limit).then(|| new.rate_limit.unwrap_or_default()),
+        acceptable_wait: duration(old.acceptable_wait, new.acceptable_wait),
+        max_wait: limit(old.max_wait, new.max_wait),
+        after_max_wait: has_new_target.then(|| new.after_max_wait.clone()),
+        releases_key: (new.releases_key != old.releases_key).then_some(new.releases_key),
+        clear: false,
+    }
 }
 
 fn change_limit(old: &Limit, new: &Limit) -> Vec<Write> {
