@@ -13,7 +13,8 @@ use crate::version::Gate;
 pub const MAX: i64 = 1 << 40;
 /// Removes a limit in a request.
 pub const OFF: i64 = -1;
-const YEAR_S: i64 = 365 * 24 * 3600;
+/// The maximum of a time limit or a wait, in seconds.
+pub const YEAR_S: i64 = 365 * 24 * 3600;
 
 macro_rules! scalars {
     ($($name:ident $stored:ident $unit:ident $max:tt $since:literal)+) => {

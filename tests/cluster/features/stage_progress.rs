@@ -17,7 +17,6 @@ use crate::common::{Api, env_number, wait_until, with_idempotency_key};
 const BACKLOG: usize = 24;
 /// The worker is known to wait only once its own node has it, so a few claims may still overtake it.
 const MAX_OVERTAKEN: usize = 10;
-const RATE_PER_S: i64 = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -36,7 +35,6 @@ enum LimitKind {
     Named,
     NamedByKey,
     OrderingKey,
-    ClaimsPerSecond,
     RateLimit,
 }
 
@@ -142,7 +140,6 @@ async fn set_limit(api: &mut Api, queue: &str, kind: LimitKind) {
             settings.max_in_flight_per_group = Some(1);
         }
         LimitKind::OrderingKey => settings.order_by = vec!["account".into()],
-        LimitKind::ClaimsPerSecond => settings.max_claims_per_s = Some(RATE_PER_S),
         LimitKind::RateLimit => settings.rate_limit = Some(RateLimit { amount: 2, per: 1 }),
         LimitKind::Named | LimitKind::NamedByKey => {
             let by = matches!(kind, LimitKind::NamedByKey).then(|| "account".to_owned());
@@ -195,7 +192,6 @@ async fn count_overtaking(case: Case, queue: &str, [follower, leader]: [&Api; 2]
     let is_waiting = wait_for_worker(api, queue, case.states[1]).shared();
     // Rate limits begin with a burst, which must be used up first.
     let burst = Cell::new(match case.limit {
-        LimitKind::ClaimsPerSecond => RATE_PER_S,
         LimitKind::RateLimit => 2,
         _ => 1,
     });
@@ -297,5 +293,5 @@ async fn no_stage_starves_under_a_concurrency_limit_or_an_ordering_key() {
 #[ignore = "slow"]
 async fn no_stage_starves_under_a_rate_limit() {
     // These cases mostly wait for their limits.
-    assert_no_stage_starves(&[LimitKind::ClaimsPerSecond, LimitKind::RateLimit], 1, 40).await;
+    assert_no_stage_starves(&[LimitKind::RateLimit], 1, 40).await;
 }

@@ -7,4 +7,5 @@ pub mod limit_waits;
 pub mod queue_controls;
 pub mod queue_storage;
 pub mod stage_deadlines;
+pub mod stage_settings;
 pub mod time_limits;

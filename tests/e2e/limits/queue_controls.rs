@@ -195,11 +195,8 @@ async fn claims_a_second_come_back_by_themselves() {
     let at_once = api.claim_tasks(claim("q", 0), 20).await.unwrap();
     assert_eq!(at_once.len(), 5);
     let used = figures(&mut api).await.claims_used;
-    let refilled = (begun.elapsed().as_millis() / 200) as i64;
-    assert!(
-        (5 - refilled..=5).contains(&used),
-        "{used} used, {refilled} refilled"
-    );
+    let may_be_released = begun.elapsed() >= Duration::from_secs(1);
+    assert!(used == 5 || may_be_released, "{used} used");
     let waiters: Vec<_> = (0..5).map(|_| waiter(&api)).collect();
     for waiter in waiters {
         served(waiter).await;

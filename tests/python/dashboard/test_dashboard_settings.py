@@ -87,7 +87,7 @@ def test_save_has_no_silent_effect_on_other_settings(start, open_page):
     for amount in ["10", "5", ""]:
         save(form, {"Rate limit (tasks per period)": amount})
         expect(form.get_by_role("status")).to_contain_text("Saved: Rate limit")
-        assert settings(server)["maxClaimsPerS"] == "5"
+        assert settings(server).get("maxClaimsPerS", "") == amount
     save(form, {"Group by metadata key": ""})
     expect(form.get_by_role("status")).to_have_text("Saved: Group by metadata key (unset), Fair scheduling (unset).")
     form.get_by_label("Concurrency limit per group").fill("2")

@@ -107,5 +107,6 @@ impl Version {
         self.clear(version::LIMITS, &mut set.pause_s);
         self.clear(version::LIMITS, &mut set.pause_reason);
         self.clear(version::LIMITS, &mut set.order_by);
+        self.clear(version::STAGE_SETTINGS, &mut set.stage);
     }
 }

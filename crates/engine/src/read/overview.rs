@@ -7,14 +7,15 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 
+use super::acceptable_wait::AcceptableWait;
 use super::attention::{self, Activity, AttentionFlags, TaskCounts};
-use super::delay_analysis::{self, DelayAnalysis, LATE_AFTER_NS};
+use super::delay_analysis::{self, DelayAnalysis};
 use super::intended_waits::IntendedWaits;
 use super::lane_heads;
 use super::longest_wait;
 use super::queue_stats::{EventTotals, oldest_submit_time};
-use crate::proto::durable::{QueueSettings, RateLimit};
-use crate::queue::limits::rate_limit;
+use crate::proto::durable::QueueSettings;
+use crate::queue::limits::setting_limits::SettingLimits;
 use crate::store::counts::{BlockedCounts, QueueCounts, Queues};
 use crate::store::queue_sizes::{QueueSizes, SizeSummary, StoredBytes};
 use crate::store::rows::{DEAD, Name, is_custom_state, is_reply_queue};
@@ -97,16 +98,21 @@ pub struct QueueSummary {
     pub oldest_submit_ns: Option<i64>,
     /// When its longest current wait began, in nanoseconds since 1970.
     pub waiting_since_ns: Option<i64>,
+    /// The acceptable wait of the state with that wait.
+    pub acceptable: AcceptableWait,
     /// Whether the search for that task reached its limit of priorities or states.
     pub may_be_older: bool,
     /// The examined states in which its tasks wait.
     pub waiting_states: Vec<Name>,
     /// Its settings.
     pub settings: Option<QueueSettings>,
-    /// Its rate limit.
-    pub rate_limit: Option<RateLimit>,
-    /// If its tasks have waited for a minute or longer: when they started waiting, and the analysis of the delay.
+    /// The settings that are stored as limits.
+    pub setting_limits: SettingLimits,
+    /// If its tasks have waited for a minute or a shorter acceptable wait: when they started waiting, and the analysis of the
+    /// delay. A longer acceptable wait may still cover it.
     pub late: Option<(i64, DelayAnalysis)>,
+    /// The start of the longest wait in each examined state, and its acceptable wait.
+    waits: Vec<(i64, AcceptableWait)>,
     /// The states that [`Overview::read_next_state`] has yet to read.
     unread_states: VecDeque<Name>,
     /// The further priorities that the searches for the oldest task and for the longest wait may still read.
@@ -146,7 +152,14 @@ impl QueueSummary {
         self.may_be_older |= !is_exact;
         let lane = (&*self.name, &*state);
         let since_ns = longest_wait::of_lane(view, lane, &mut self.looks.1, |_| true)?;
-        self.waiting_since_ns = self.waiting_since_ns.into_iter().chain(since_ns).min();
+        if let Some(since_ns) = since_ns {
+            let settings = view.controls().get(&self.name).map(|it| &it.settings);
+            let acceptable = AcceptableWait::of(settings, &state);
+            self.waits.push((since_ns, acceptable));
+            if self.waiting_since_ns.is_none_or(|at_ns| since_ns < at_ns) {
+                (self.waiting_since_ns, self.acceptable) = (Some(since_ns), acceptable);
+            }
+        }
         self.waiting_states.push(state);
         Ok(())
     }
@@ -155,13 +168,14 @@ impl QueueSummary {
     /// only while tasks have waited for long. Its states must have been read.
     pub fn read_details(&mut self, view: &dyn View, now_ns: i64) {
         let control = view.controls().get(&self.name);
-        self.rate_limit = rate_limit::of(view, &self.name);
+        self.setting_limits = SettingLimits::of(view, &self.name);
         let settings = control.map(|control| control.settings.clone());
-        self.settings = settings.or_else(|| self.rate_limit.map(|_| QueueSettings::default()));
-        let late_ns = self
-            .waiting_since_ns
-            .filter(|at_ns| now_ns.saturating_sub(*at_ns) >= self.late_after_ns());
-        let Some(since_ns) = late_ns else {
+        let has_limits = !self.setting_limits.is_empty();
+        self.settings = settings.or_else(|| has_limits.then(QueueSettings::default));
+        let is_delayed = self.waits.iter().any(|(at_ns, acceptable)| {
+            now_ns.saturating_sub(*at_ns) >= acceptable.analyzed_after_ns()
+        });
+        let Some(since_ns) = self.waiting_since_ns.filter(|_| is_delayed) else {
             self.needs
                 .retain(|need| !attention::ONLY_IF_DELAYED.contains(need));
             return;
@@ -173,12 +187,18 @@ impl QueueSummary {
         self.late = Some((since_ns, analysis));
     }
 
-    /// The wait after which it is late.
-    pub fn late_after_ns(&self) -> i64 {
-        match self.settings.as_ref().map_or(0, |it| it.acceptable_wait_s) {
-            seconds @ 1..60 => seconds * 1_000_000_000,
-            _ => LATE_AFTER_NS,
+    /// Whether a task has exceeded a declared acceptable wait. `None` if none has, but some wait where none is declared, or
+    /// if no task waits. Its states must have been read.
+    pub fn exceeds_acceptable_wait(&self, now_ns: i64) -> Option<bool> {
+        let mut all_declared = !self.waits.is_empty();
+        for (at_ns, acceptable) in &self.waits {
+            match acceptable.is_exceeded_by(now_ns.saturating_sub(*at_ns)) {
+                Some(true) => return Some(true),
+                Some(false) => {}
+                None => all_declared = false,
+            }
         }
+        all_declared.then_some(false)
     }
 }
 

@@ -16,9 +16,7 @@ pub fn changes(view: &impl View, version: u32) -> Vec<Change> {
     if version > before {
         changes.push(Change::RaiseVersion(version));
         changes.extend(retained_parts::start_relinking(view, version));
-        if !version::GROUPS_BY_RUN.is_in(before) && version::GROUPS_BY_RUN.is_in(version) {
-            changes.extend(set_queue::regroup_by_run(view));
-        }
+        changes.extend(set_queue::raise_version(view, version));
     }
     changes
 }

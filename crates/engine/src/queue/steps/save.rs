@@ -165,7 +165,7 @@ fn save_value(editor: &mut StepEditor, save: &SaveStep) -> Result<(), EditError>
     if !save.is_marker && !save.has_diverged {
         editor.record_progress();
     }
-    let start_ns = time_limit::start_ns(editor.view, &editor.task.queue);
+    let start_ns = time_limit::start_ns(editor.view, &editor.task);
     if start_ns != editor.task.extras.run_since_ns {
         editor
             .task

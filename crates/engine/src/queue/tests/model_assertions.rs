@@ -18,6 +18,10 @@ use crate::store::{MemoryStore, View, reserved};
 pub fn assert_same_state(store: &MemoryStore, model: &Model) {
     for queue in QUEUES {
         assert_eq!(store.waiting(queue), model.waiting(queue), "waiting");
+        let control = store.controls().get(queue);
+        let found = control.into_iter().flat_map(|it| &it.settings.stages);
+        let modeled = model.limits.get(queue).into_iter();
+        assert!(found.eq(modeled.flat_map(|it| &it.stages)), "stages");
         for state in STATES {
             let order = model.order(queue, state);
             let expected: Vec<Row> = order

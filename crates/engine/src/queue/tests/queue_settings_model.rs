@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::model::Model;
 use super::model_types::{ModelResponse, Row};
-use crate::proto::durable::{Backoff, Regroup, SetQueue, Submit};
+use crate::proto::durable::{Backoff, Regroup, SetQueue, SetStage, StageSettings, Submit};
 
 const NS_PER_S: i64 = 1_000_000_000;
 
@@ -29,6 +29,7 @@ pub struct Limits {
     backoff: Option<Backoff>,
     /// The times of the claims that still count towards the limit.
     claimed: Vec<i64>,
+    pub stages: BTreeMap<String, StageSettings>,
 }
 
 impl Model {
@@ -62,6 +63,9 @@ impl Model {
             if claims_per_s == 0 {
                 limits.claimed.clear();
             }
+        }
+        if let Some(stage) = set.stage.as_ref().filter(|_| self.version >= 11) {
+            limits.set_stage(stage);
         }
         ModelResponse::Set
     }
@@ -190,6 +194,18 @@ impl Model {
 }
 
 impl Limits {
+    fn set_stage(&mut self, set: &SetStage) {
+        if set.clear {
+            self.stages.remove(&set.stage);
+        }
+        let stage = self.stages.entry(set.stage.clone()).or_default();
+        stage.time_limit_s = set.time_limit_s.unwrap_or(stage.time_limit_s);
+        stage.acceptable_wait_s = set.acceptable_wait_s.unwrap_or(stage.acceptable_wait_s);
+        stage.releases_key = set.releases_key.unwrap_or(stage.releases_key);
+        self.stages
+            .retain(|_, stage| *stage != StageSettings::default());
+    }
+
     fn limits_groups(&self) -> bool {
         self.per_group > 0 && !self.group_by.is_empty()
     }

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::{bytes_of, request_key, uuid_of};
 use crate::proto::durable::{
     Backoff, Bulk, CancelAll, Change, Claim, ClaimTasks, Condition, Filter, Number, RaiseVersion,
-    Regroup, RequestKey, Requeue, SetQueue, Submit, Update, bulk,
+    Regroup, RequestKey, Requeue, SetQueue, SetStage, Submit, Update, bulk,
 };
 use crate::version;
 
@@ -330,6 +330,7 @@ pub fn act() -> impl Strategy<Value = Operation> {
         1 => (-1..6i64, 0..3u32, prop::sample::select(vec!["", "q", "r"])).prop_map(|(age_s, limit, queue)| Operation::Expire { age_s, limit, queue: queue.into() }),
         1 => (0..3u32).prop_map(|limit| Operation::Forget { limit }),
         2 => settings().prop_map(Operation::Set),
+        1 => stage_settings().prop_map(Operation::Set),
         2 => (name(&QUEUES), 1..9u32).prop_map(|(queue, limit)| Operation::Regroup(Regroup { queue, limit, ..Regroup::default() })),
         3 => (bulk(), any::<bool>()).prop_map(|(bulk, resume)| Operation::Bulk(bulk, resume)),
     ]
@@ -495,6 +496,33 @@ pub fn settings() -> impl Strategy<Value = SetQueue> {
             // These fields take effect only in later cluster versions.
             default_max_attempts: retries.0,
             default_backoff: retries.1,
+            ..SetQueue::default()
+        },
+    )
+}
+
+fn stage_settings() -> impl Strategy<Value = SetQueue> {
+    let seconds = || prop::option::weighted(0.4, 0..3i64);
+    let releases_key = prop::option::weighted(0.3, any::<bool>());
+    let names = (name(&QUEUES), name(&STATES));
+    let fields = (
+        names,
+        seconds(),
+        seconds(),
+        releases_key,
+        prop::bool::weighted(0.2),
+    );
+    fields.prop_map(
+        |((queue, stage), time_limit_s, acceptable_wait_s, releases_key, clear)| SetQueue {
+            queue,
+            stage: Some(SetStage {
+                stage,
+                time_limit_s,
+                acceptable_wait_s,
+                releases_key,
+                clear,
+                ..SetStage::default()
+            }),
             ..SetQueue::default()
         },
     )

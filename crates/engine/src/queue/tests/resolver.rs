@@ -143,6 +143,8 @@ impl Resolver {
             }),
             Operation::Set(set) => Kind::SetQueue(SetQueue {
                 default_backoff: set.default_backoff.filter(|_| model.has_results()),
+                // Later versions store it as a limit, which the reference scheduler checks instead of the model.
+                max_claims_per_s: set.max_claims_per_s.filter(|_| model.version < 11),
                 ..set
             }),
             Operation::Regroup(regroup) => Kind::Regroup(regroup),

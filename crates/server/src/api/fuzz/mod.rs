@@ -27,6 +27,7 @@ use crate::proto::durable::{
 };
 use crate::proto::v1alpha1 as api;
 use crate::queue::base::response_size;
+use crate::queue::limits::setting_limits::SettingLimits;
 use crate::queue::rules::idempotency_records;
 use crate::queue::{BulkProgress, Outcome, Rejection, TaskRow, apply};
 use crate::read::list::{self, Order, Search};
@@ -382,8 +383,9 @@ fn encode_outcome(outcome: Outcome) -> Result<Vec<u8>, String> {
         Outcome::Tasks(rows) => rows,
         Outcome::Refused(refusal) => return Err(refused(status::to_status(refusal))),
         Outcome::Queue(settings) => {
+            let (outcome, limits) = (Outcome::Queue(settings), SettingLimits::default());
             let settings =
-                settings::settings_from_outcome("queue", Outcome::Queue(settings), Now::default());
+                settings::settings_from_outcome("queue", outcome, &limits, Now::default());
             return Ok(settings.map_err(refused)?.encode_to_vec());
         }
         other => return Ok(format!("{other:?}").into_bytes()),

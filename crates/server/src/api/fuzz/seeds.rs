@@ -121,6 +121,14 @@ fn batch_seed() -> Vec<u8> {
         max_claims_per_s: Some(10),
         max_waiting: Some(10),
         retention: Some(60),
+        stage: Some(crate::proto::v1alpha1::SetStage {
+            stage: "paid".into(),
+            max_attempts: Some(3),
+            max_in_flight: Some(2),
+            max_wait: Some(60),
+            after_max_wait: Some("lapsed".into()),
+            ..Default::default()
+        }),
         ..SetQueueRequest::default()
     };
     call(11, &set);

@@ -197,7 +197,7 @@ fn describe_record(record: &AuditRecord) -> Option<(&'static str, Option<String>
             let (kind, what) = match pause["paused"].as_bool() {
                 Some(true) => ("pause", format!("{part}paused")),
                 Some(false) => ("pause", format!("{part}resumed")),
-                None => ("settings", format_fields(&request, &previous, &["queue"])),
+                None => ("settings", format_queue_settings(&request, &previous)),
             };
             let text = format!("{queue}: {what}");
             (kind, Some(queue), text)
@@ -230,6 +230,17 @@ fn describe_record(record: &AuditRecord) -> Option<(&'static str, Option<String>
         "DeleteSchedule" => ("settings", None, format!("schedule {subject}: deleted")),
         _ => return None,
     })
+}
+
+fn format_queue_settings(request: &Value, previous: &Value) -> String {
+    let own = format_fields(request, previous, &["queue", "stage"]);
+    let Some(stage) = request.get("stage") else {
+        return own;
+    };
+    let name = format_value(&stage["stage"]);
+    let fields = format_fields(stage, &previous["stage"], &["stage"]);
+    let separator = if own.is_empty() { "" } else { "; " };
+    format!("{own}{separator}stage {name}: {fields}")
 }
 
 /// Formats a request's fields, except those in `but`, with the previous values of those that have changed.

@@ -141,10 +141,13 @@ fn queue_to_proto(queue: &QueueSummary, delay: &Delay, roster: &Roster, now: Now
             .map(|minute| saturating_i64(minute.1))
             .collect(),
         settings: settings
-            .map(|kept| settings::settings_to_proto(&queue.name, kept, queue.rate_limit, now)),
-        late: delay.text.clone(),
+            .map(|kept| settings::settings_to_proto(&queue.name, kept, &queue.setting_limits, now)),
+        late: match delay.is_acceptable {
+            true => String::new(),
+            false => delay.text.clone(),
+        },
         throttled_by: delay.throttled_by.clone(),
-        trend: delay_message::trend(queue, now_ns),
+        trend: delay_message::trend(queue, now_ns).filter(|_| !delay.is_acceptable),
         workers: workers.or(roster.is_complete().then_some(0)),
         blocked: saturating_i64(queue.tasks.held_back),
         suspended: saturating_i64(queue.tasks.suspended),

@@ -29,12 +29,32 @@ pub async fn set_queue(
 ) -> Changed<SetQueueResponse> {
     record(backend, &mut context, |view| {
         let old = settings::current_settings(view, &request.queue);
-        Ok((changed_fields(json!(old), &json!(request)), Vec::new()))
+        let mut previous = changed_fields(json!(old), &json!(request));
+        if let Some(new) = &request.stage {
+            previous["stage"] = previous_of_stage(old, new);
+        }
+        Ok((previous, Vec::new()))
     })
     .await?;
     let queue = request.queue.clone();
     let read = |view: &dyn View| settings::current_settings(view, &queue);
     count_if_changed(backend, read, settings::set(backend, request, context)).await
+}
+
+/// The settings of a stage that a request changes.
+fn previous_of_stage(queue: QueueSettings, new: &SetStage) -> Value {
+    let old = queue.stages.into_iter().find(|it| it.stage == new.stage);
+    let mut old = old.unwrap_or_default();
+    old.stage.clone_from(&new.stage);
+    if !new.clear {
+        return changed_fields(json!(old), &json!(new));
+    }
+    let defaults = json!(StageSettings::default());
+    let mut old = json!(old);
+    if let Some(fields) = old.as_object_mut() {
+        fields.retain(|field, value| field != "stage" && *value != defaults[field]);
+    }
+    old
 }
 
 pub async fn set_limit(

@@ -6,6 +6,7 @@ pub mod limit_changes;
 pub(super) mod limit_usage;
 pub(super) mod schedules;
 pub(super) mod settings;
+mod stage_settings;
 
 // For the dry run of `corndogs settings`.
 pub use limit_usage::{limits_response, list_unlimited};

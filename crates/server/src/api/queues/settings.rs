@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use corndogs_protocol::queue_settings::{self, OFF, SCALARS, Scalar};
+use corndogs_protocol::queue_settings::{SCALARS, Scalar};
 use prost::Message;
 use tonic::Status;
 
 use super::groups;
 use super::limit_changes::parse_amount;
+use super::stage_settings::{self, parse_rate, rate_to_proto};
 use crate::access::{Caller, RoleScope};
 use crate::api::convert::limit_fields;
 use crate::api::convert::page_token::MAX_PAGE_BYTES;
@@ -26,7 +27,8 @@ use crate::now::Now;
 use crate::proto::durable::{self, command::Kind};
 use crate::proto::v1alpha1 as api;
 use crate::queue::Outcome;
-use crate::queue::limits::{queue_limits as engine_limits, rate_limit};
+use crate::queue::limits::queue_limits as engine_limits;
+use crate::queue::limits::setting_limits::{self, SettingLimits};
 use crate::queue::rules::kept_payloads;
 use crate::read::attention::StatusCounts;
 use crate::store::View;
@@ -44,15 +46,14 @@ pub async fn set(
     terms: CommandContext,
 ) -> Result<(api::SetQueueResponse, i64), Status> {
     let change = translate_set(request)?;
-    let (queue, requested) = (change.queue.clone(), change.rate_limit);
-    let outcome = backend.execute(Kind::SetQueue(change), terms).await?;
+    let outcome = backend
+        .execute(Kind::SetQueue(change.clone()), terms)
+        .await?;
     let now = backend.node.clock().now();
-    let current = |view: &dyn View| Ok(rate_limit::of(view, &queue));
-    let rate = requested.or(backend.node.read_local(current).map_err(after_change)?);
-    let settings = api::QueueSettings {
-        rate_limit: rate_to_proto(rate),
-        ..settings_from_outcome(&queue, outcome, now)?
-    };
+    // The outcome has only the stored settings.
+    let limits = |view: &dyn View| Ok(SettingLimits::after(view, &change));
+    let limits = backend.node.read_local(limits).map_err(after_change)?;
+    let settings = settings_from_outcome(&change.queue, outcome, &limits, now)?;
     let response = api::SetQueueResponse {
         retries: retry_summary::of_queue(&settings),
         settings: Some(settings),
@@ -73,6 +74,11 @@ pub async fn get(
     let now = backend.node.clock().now();
     let look = |view: &dyn View| {
         let seconds = |ns: i64| saturating_i64(ns.unsigned_abs().div_ceil(1_000_000_000));
+        let mut described = describe_queue(view, &request, now);
+        if let Some(figures) = &mut described.figures {
+            let used = setting_limits::claims_used(view, &request.queue, now)?;
+            figures.claims_used += saturating_i64(used);
+        }
         Ok(api::GetQueueResponse {
             payload_retention: seconds(kept_payloads::retention_ns(view, &request.queue)?),
             default_retention: Some(api::DefaultRetention {
@@ -80,7 +86,7 @@ pub async fn get(
                 ..api::DefaultRetention::default()
             }),
             max_payload: saturating_i64(backend.translator.max_payload_bytes as u64),
-            ..describe_queue(view, &request, now)
+            ..described
         })
     };
     let mut found = backend.node.read(look).await.map_err(to_status)?;
@@ -130,6 +136,7 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
         let value = parse_scalar(setting, &request)?;
         setting.command.set(&mut scalars, value);
     }
+    let rate = |rate| parse_rate("rate_limit", rate, PAUSE_REMEDY);
     Ok(durable::SetQueue {
         default_backoff: request.default_retry_backoff.map(translate_backoff),
         queue: request.queue,
@@ -139,9 +146,10 @@ pub fn translate_set(request: api::SetQueueRequest) -> CheckResult<durable::SetQ
         pause_reason: request.pause_reason,
         weights: parse_weights(request.weights)?,
         order_by: parse_order_by(request.order_by)?,
-        rate_limit: request.rate_limit.map(parse_rate).transpose()?,
+        rate_limit: request.rate_limit.map(rate).transpose()?,
         pause_function: request.pause_function.map(parse_pause).transpose()?,
         pause_state: request.pause_state.map(parse_state_pause).transpose()?,
+        stage: request.stage.map(stage_settings::translate).transpose()?,
         ..scalars
     })
 }
@@ -205,29 +213,6 @@ fn validate_required_name(field: &str, name: &str) -> CheckResult {
     }
 }
 
-fn parse_rate(api::RateLimit { amount, per }: api::RateLimit) -> CheckResult<durable::RateLimit> {
-    let amount = if (amount, per) == (0, 0) { OFF } else { amount };
-    let amount = parse_amount(
-        "rate_limit.amount",
-        amount,
-        queue_settings::MAX,
-        PAUSE_REMEDY,
-    )?;
-    validate::range("rate_limit.per", amount.min(1)..=validate::MAX_RETRY_S, per)?;
-    Ok(durable::RateLimit {
-        amount: amount.unsigned_abs(),
-        per_s: per,
-    })
-}
-
-fn rate_to_proto(rate: Option<durable::RateLimit>) -> Option<api::RateLimit> {
-    let rate = rate.filter(|rate| rate.amount > 0)?;
-    Some(api::RateLimit {
-        amount: saturating_i64(rate.amount),
-        per: rate.per_s,
-    })
-}
-
 fn parse_weights(weights: BTreeMap<String, i64>) -> CheckResult<BTreeMap<String, u64>> {
     if weights.len() > MAX_WEIGHTS {
         let got = weights.len();
@@ -284,27 +269,29 @@ fn validate_range(field: &str, number: i64, highest: i64) -> CheckResult {
 pub fn settings_from_outcome(
     queue: &str,
     outcome: Outcome,
+    limits: &SettingLimits,
     now: Now,
 ) -> Result<api::QueueSettings, Status> {
     match outcome {
-        Outcome::Queue(kept) => Ok(settings_to_proto(queue, &kept, None, now)),
+        Outcome::Queue(kept) => Ok(settings_to_proto(queue, &kept, limits, now)),
         Outcome::Refused(refusal) => Err(to_status(refusal)),
         _ => Err(unexpected_outcome()),
     }
 }
 
-/// A queue's current settings, including its rate limit.
+/// A queue's current settings, including those that are stored as limits.
 pub fn current_settings(view: &dyn View, queue: &str) -> api::QueueSettings {
     let defaults = durable::QueueSettings::default();
     let control = view.controls().get(queue);
     let kept = control.map_or(&defaults, |control| &control.settings);
-    settings_to_proto(queue, kept, rate_limit::of(view, queue), view.header().now)
+    let limits = SettingLimits::of(view, queue);
+    settings_to_proto(queue, kept, &limits, view.header().now)
 }
 
 pub(crate) fn settings_to_proto(
     queue: &str,
     kept: &durable::QueueSettings,
-    rate: Option<durable::RateLimit>,
+    limits: &SettingLimits,
     now: Now,
 ) -> api::QueueSettings {
     let pause_end = |until_ns| match until_ns {
@@ -329,6 +316,9 @@ pub(crate) fn settings_to_proto(
     for setting in SCALARS {
         setting.response.set(&mut scalars, setting.stored.get(kept));
     }
+    if scalars.max_claims_per_s == 0 {
+        scalars.max_claims_per_s = limits.claims_per_s().map_or(0, saturating_i64);
+    }
     api::QueueSettings {
         queue: queue.to_owned(),
         paused: kept.is_paused,
@@ -342,7 +332,8 @@ pub(crate) fn settings_to_proto(
         paused_functions: functions.collect(),
         paused_states: states.collect(),
         pause_reason: kept.pause_reason.clone(),
-        rate_limit: rate_to_proto(rate),
+        rate_limit: limits.rate.map(rate_to_proto),
+        stages: stage_settings::to_proto(kept, limits),
         ..scalars
     }
 }
@@ -387,7 +378,7 @@ pub fn describe_queue(
         trimmed_retention: 0,
         payload_retention: 0,
         max_payload: 0,
-        accepts_rate_limit: rate_limit::can_set(view, queue),
+        accepts_rate_limit: setting_limits::can_set_rate(view, queue),
         default_retention: None,
         read_at: now.wall_ns,
     }
@@ -430,14 +421,10 @@ pub fn list_page(
         .filter(may_read)
         .take(limit.saturating_add(1))
         .collect();
-    // A queue whose only setting is a rate limit has no stored settings.
-    let limited = view
-        .controls()
-        .limits()
-        .iter()
-        .filter_map(|limit| limit.kept.queues.first());
-    let limited = limited.map(String::as_str).filter(may_read);
-    names.extend(limited.filter(|queue| *queue > after && rate_limit::of(view, queue).is_some()));
+    // A queue whose only settings are limits has no stored settings.
+    let limits = view.controls().limits().queues().map(|queue| &**queue);
+    let later = limits.filter(|queue| *queue > after).filter(may_read);
+    names.extend(later.filter(|queue| !SettingLimits::of(view, queue).is_empty()));
 
     // The weights of one queue can have a quarter of a megabyte.
     let (mut queues, mut bytes) = (Vec::new(), 0);
@@ -520,7 +507,7 @@ mod tests {
                 ..Default::default()
             },
             api::SetQueueRequest {
-                retention: Some(queue_settings::MAX + 1),
+                retention: Some(corndogs_protocol::queue_settings::MAX + 1),
                 ..Default::default()
             },
             api::SetQueueRequest {

@@ -414,8 +414,14 @@ pub fn summarize_settings_request(request: &impl Serialize) -> String {
             Value::Number(number) => field != "pause_for" || number.as_i64() != Some(0),
             value => !value.is_null(),
         });
-        for value in fields.values_mut().filter(|value| value.is_object()) {
-            *value = strip_defaults(value.take()).unwrap_or_default();
+        for (field, value) in fields.iter_mut().filter(|(_, value)| value.is_object()) {
+            match value.as_object_mut().filter(|_| field == "stage") {
+                // A stage's settings are optional too.
+                Some(stage) => stage.retain(|field, value| {
+                    !value.is_null() && (field != "clear" || value.as_bool() == Some(true))
+                }),
+                None => *value = strip_defaults(value.take()).unwrap_or_default(),
+            }
         }
         for field in ["pause_function", "pause_state"] {
             if let Some(Value::Object(pause)) = fields.get_mut(field) {

@@ -200,6 +200,17 @@ fn settings_and_schedules() -> Vec<Kind> {
             max_in_flight_per_group: Some(1),
             max_claims_per_s: Some(3),
             max_waiting: Some(9),
+            stage: Some(durable::SetStage {
+                stage: "submitted".into(),
+                time_limit_s: Some(60),
+                max_in_flight: Some(5),
+                rate_limit: Some(durable::RateLimit {
+                    amount: 9,
+                    per_s: 1,
+                }),
+                releases_key: Some(true),
+                ..durable::SetStage::default()
+            }),
             ..SetQueue::default()
         }),
         Kind::Regroup(Regroup::default()),

@@ -12,6 +12,7 @@ mod oracle;
 mod queue_weights;
 mod rng;
 mod scenario;
+mod setting_limits;
 mod waiting_claims;
 
 use std::sync::Arc;

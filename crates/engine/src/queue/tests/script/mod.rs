@@ -192,6 +192,7 @@ scripts!(
     stage_moves,
     stage_order,
     stage_retries,
+    stage_settings,
     stage_signals,
     stage_steps,
     stages,

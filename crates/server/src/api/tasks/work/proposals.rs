@@ -322,7 +322,7 @@ fn defer_receipt(backend: &Backend, receipts: &mut Receipts, command: &mut Comma
     let is_limited = |task: Arc<Task>| {
         backend
             .node
-            .read_local(|view| Ok(time_limit::of_queue(view, &task.queue) > 0))
+            .read_local(|view| Ok(time_limit::of_task(view, &task) > 0))
     };
     if state_in(extend) == Some(HandlerState::Running)
         && task.is_some_and(|task| is_limited(task).unwrap_or(false))
