@@ -319,12 +319,8 @@ impl<'a, V: View> Plan<'a, V> {
                         Err(rejection) => return Ok(Err(rejection)),
                     };
                     // Only a concurrency limit marks tasks, so no task changes twice.
-                    let marks = stage_attempts::mark_running(view, None, &kept)?;
+                    let marks = stage_attempts::mark_for_limit(view, None, &kept)?;
                     self.changes.splice(0..0, marks);
-                    if new.per_s == 0 && !stage.is_empty() {
-                        let marks = super::stage_attempts::mark_running(view, &[queue], stage)?;
-                        self.changes.extend(marks);
-                    }
                 }
             }
         }
