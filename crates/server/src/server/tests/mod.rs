@@ -180,7 +180,10 @@ async fn longest_hold_of_a_read_does_not_grow_with_states_queues_keys_or_runs() 
     let directory = tempfile::tempdir().unwrap();
     let server = Server::start(directory.path()).await;
     for (method, body) in [
-        ("SetQueue", r#"{"queue": "many-states", "acceptableWait": 1}"#),
+        (
+            "SetQueue",
+            r#"{"queue": "many-states", "acceptableWait": 1}"#,
+        ),
         ("SetQueue", r#"{"queue": "keys", "acceptableWait": 1}"#),
         ("SetQueue", r#"{"queue": "queue-0", "acceptableWait": 1}"#),
         ("SetLimit", r#"{"limit": {"name": "all", "amount": 5}}"#),
