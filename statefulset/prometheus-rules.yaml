@@ -215,10 +215,20 @@ groups:
       - alert: CorndogsOldBacklog
         expr: |-
           (
-            queue:corndogs_queue_waiting_seconds:max > 1800
+            (
+              queue:corndogs_queue_waiting_seconds:max > 1800
+              unless on (namespace, job, queue) corndogs_queue_wait_exceeded == 0
+              or queue:corndogs_queue_waiting_seconds:max
+              and on (namespace, job, queue) corndogs_queue_wait_exceeded == 1
+            )
             unless on (namespace, job, queue) corndogs_stage_waiting_seconds
           ) or (
-            max by (namespace, job, queue, state) (corndogs_stage_waiting_seconds) > 1800
+            (
+              max by (namespace, job, queue, state) (corndogs_stage_waiting_seconds) > 1800
+              unless on (namespace, job, queue, state) corndogs_stage_wait_exceeded == 0
+              or max by (namespace, job, queue, state) (corndogs_stage_waiting_seconds)
+              and on (namespace, job, queue, state) corndogs_stage_wait_exceeded == 1
+            )
             unless on (namespace, job, queue, state) corndogs_stage_wait_intended
           )
         for: 5m
@@ -237,11 +247,15 @@ groups:
               and max by (namespace, job, queue) (corndogs_queue_recent_events{event="claimed"}) == 0
               unless max by (namespace, job, queue) (corndogs_queue_tasks{condition="in_flight"}) > 0
               unless on (namespace, job, queue) corndogs_stage_waiting_seconds
+              unless on (namespace, job, queue) corndogs_queue_wait_exceeded == 0
+              unless on (namespace, job, queue) corndogs_stage_held_up == 1
             ) or (
               max by (namespace, job, queue, state) (corndogs_stage_tasks{condition="waiting"}) > 0
               and max by (namespace, job, queue, state) (corndogs_stage_recent_events{event="claimed"}) == 0
               unless on (namespace, job, queue, state) corndogs_stage_tasks{condition="in_flight"} > 0
               unless on (namespace, job, queue, state) corndogs_stage_wait_intended
+              unless on (namespace, job, queue, state) corndogs_stage_wait_exceeded == 0
+              unless on (namespace, job, queue, state) corndogs_stage_held_up == 1
               unless on (namespace, job, queue) (
                 max by (namespace, job, queue) (corndogs_queue_recent_events{event="claimed"}) == 0
                 and max by (namespace, job, queue) (corndogs_queue_tasks{condition="in_flight"}) > 0

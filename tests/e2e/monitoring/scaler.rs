@@ -98,7 +98,7 @@ async fn only_work_that_can_be_done_counts() {
     let few = [("queue", "mail"), ("tasksPerWorker", "10")];
     assert_eq!(keda.workers(&few).await.unwrap(), 3);
     let other_state = [("queue", "mail"), ("state", "checked")];
-    assert_eq!(keda.workers(&other_state).await.unwrap(), 2);
+    assert_eq!(keda.workers(&other_state).await.unwrap(), 0);
     let other_work = [("queue", "mail"), ("workingState", "checking")];
     assert_eq!(keda.workers(&other_work).await.unwrap(), 4);
 

@@ -281,6 +281,38 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: 'ALERTS{alertname="CorndogsScheduleFails",alertstate="firing",job="c",schedule="retries",severity="warning"}', value: 1}]
 
+  - name: "acceptable waits: a queue or stage fires only beyond its own, and a limit exempts only its own stage"
+    interval: 1m
+    input_series:
+      - {series: 'corndogs_queue_waiting_seconds{job="c",instance="1",queue="export"}', values: '9000+60x30'}
+      - {series: 'corndogs_queue_tasks{job="c",instance="1",queue="export",condition="waiting"}', values: '3x30'}
+      - {series: 'corndogs_queue_recent_events{job="c",instance="1",queue="export",event="claimed"}', values: '0x30'}
+      - {series: 'corndogs_queue_wait_exceeded{job="c",instance="1",queue="export"}', values: '0x30'}
+      - {series: 'corndogs_queue_waiting_seconds{job="c",instance="1",queue="codes"}', values: '120+60x30'}
+      - {series: 'corndogs_queue_tasks{job="c",instance="1",queue="codes",condition="waiting"}', values: '3x30'}
+      - {series: 'corndogs_queue_recent_events{job="c",instance="1",queue="codes",event="claimed"}', values: '0x30'}
+      - {series: 'corndogs_queue_wait_exceeded{job="c",instance="1",queue="codes"}', values: '1x30'}
+      - {series: 'corndogs_stage_waiting_seconds{job="c",instance="1",queue="docs",state="review"}', values: '9000+60x30'}
+      - {series: 'corndogs_stage_tasks{job="c",instance="1",queue="docs",state="review",condition="waiting"}', values: '3x30'}
+      - {series: 'corndogs_stage_recent_events{job="c",instance="1",queue="docs",state="review",event="claimed"}', values: '0x30'}
+      - {series: 'corndogs_stage_wait_exceeded{job="c",instance="1",queue="docs",state="review"}', values: '0x30'}
+      - {series: 'corndogs_stage_waiting_seconds{job="c",instance="1",queue="docs",state="scan"}', values: '120+60x30'}
+      - {series: 'corndogs_stage_tasks{job="c",instance="1",queue="docs",state="scan",condition="waiting"}', values: '3x30'}
+      - {series: 'corndogs_stage_recent_events{job="c",instance="1",queue="docs",state="scan",event="claimed"}', values: '0x30'}
+      - {series: 'corndogs_stage_wait_exceeded{job="c",instance="1",queue="docs",state="scan"}', values: '1x30'}
+      - {series: 'corndogs_stage_waiting_seconds{job="c",instance="1",queue="docs",state="enrich"}', values: '0+60x30'}
+      - {series: 'corndogs_stage_tasks{job="c",instance="1",queue="docs",state="enrich",condition="waiting"}', values: '3x30'}
+      - {series: 'corndogs_stage_recent_events{job="c",instance="1",queue="docs",state="enrich",event="claimed"}', values: '0x30'}
+      - {series: 'corndogs_stage_held_up{job="c",instance="1",queue="docs",state="enrich"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="CorndogsNobodyClaims",alertstate="firing",job="c",queue="codes",severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="CorndogsNobodyClaims",alertstate="firing",job="c",queue="docs",state="scan",severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="CorndogsOldBacklog",alertstate="firing",job="c",queue="codes",severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="CorndogsOldBacklog",alertstate="firing",job="c",queue="docs",state="scan",severity="warning"}', value: 1}
+
   - name: "a pipeline: only the stopped stage fires, and not those that work, rest, are paused or run a long task"
     interval: 1m
     input_series:

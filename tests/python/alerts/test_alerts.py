@@ -84,20 +84,16 @@ def test_promtool_finds_no_fault():
 
 
 @needs_prometheus
-def test_the_manuals_rule_and_query_for_stages_give_the_expected_values(tmp_path):
-    [rule] = [it.text for it in blocks("docs/operations/alerts.md") if it.language == "yaml"]
+def test_the_manuals_query_for_stages_gives_the_expected_value(tmp_path):
     [failure_rate] = [it.text for it in blocks("docs/operations/monitoring.md") if it.language == "promql"]
     stage, events = 'queue="orders",state="review"', {"claimed": 9, "failed": 2, "moved": 5, "completed": 1}
     values = {f'corndogs_stage_recent_events{{{stage},event="{event}"}}': count for event, count in events.items()}
-    values[f"corndogs_stage_waiting_seconds{{{stage}}}"] = 3 * 86400
     series = [{"series": name.replace("{", f'{{instance="{n}",'), "values": str(value)} for name, value in values.items() for n in (1, 2)]
     test = {
         "input_series": series,
-        "alert_rule_test": [{"eval_time": "1m", "alertname": "ApprovalIsOverdue", "exp_alerts": [{"exp_labels": {}}]}],
         "promql_expr_test": [{"eval_time": "1m", "expr": failure_rate, "exp_samples": [{"labels": f"{{{stage}}}", "value": 0.25}]}],
     }
-    (tmp_path / "rules.yaml").write_text(yaml.safe_dump({"groups": [{"name": "manual", "rules": yaml.safe_load(rule)}]}))
-    (tmp_path / "test.yaml").write_text(yaml.safe_dump({"rule_files": ["rules.yaml"], "tests": [{"interval": "1m", **test}]}))
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump({"tests": [{"interval": "1m", **test}]}))
     ran = subprocess.run([PROMTOOL, "test", "rules", tmp_path / "test.yaml"], capture_output=True, text=True, check=False, timeout=PATIENCE)
     assert ran.returncode == 0, ran.stdout + ran.stderr
 

@@ -101,6 +101,15 @@ impl<'a> IntendedWaits<'a> {
         Ok(None)
     }
 
+    /// When the longest wait in a state began, whether or not it is intended, in nanoseconds since 1970.
+    ///
+    /// # Errors
+    /// If the view can't be read.
+    pub fn longest(&self, queue: &str, state: &str) -> Result<Option<i64>, StoreError> {
+        let mut looks = MAX_PRIORITIES;
+        longest_wait::of_lane(self.view, (queue, state), &mut looks, |_| true)
+    }
+
     /// When the longest of the other waits in these states began, in nanoseconds since 1970.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! Read-only queries of the state.
 
+pub mod acceptable_wait;
 pub mod attention;
 pub mod autoscaling;
 pub mod backlog;
@@ -8,6 +9,7 @@ pub mod claims;
 pub mod delay_analysis;
 pub mod forecast;
 pub mod functions;
+pub mod held_keys;
 pub mod incidents;
 pub mod indexed;
 pub mod intended_waits;
@@ -20,6 +22,7 @@ pub mod longest_wait;
 pub mod overview;
 pub mod queue_stats;
 pub mod run_cursor;
+pub mod stage_attempts;
 pub mod stage_waits;
 pub mod stuck;
 pub mod task_history;

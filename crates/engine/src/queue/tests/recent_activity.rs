@@ -4,8 +4,9 @@ use uuid::Uuid;
 
 use super::{command, submit};
 use crate::now::Now;
-use crate::proto::durable::{Claim, Fail, LogEntry, Submit, Target, command::Kind};
+use crate::proto::durable::{Claim, Fail, LogEntry, SetQueue, Submit, Target, command::Kind};
 use crate::queue::apply;
+use crate::read::autoscaling::WorkerPool;
 use crate::read::intended_waits::IntendedWaits;
 use crate::read::lane_heads::MAX_STATES;
 use crate::read::overview::{Overview, OverviewSnapshot, QueueSelection, QueueSummary};
@@ -187,6 +188,59 @@ fn tasks_that_have_just_come_need_nobody() {
     run(&mut store, START_NS, vec![Kind::Submit(submit("new"))]);
     assert_eq!(shown(&store, START_NS + MINUTE_NS - 1).needs, [""; 0]);
     assert_eq!(shown(&store, START_NS + MINUTE_NS).needs, ["unclaimed"]);
+}
+
+#[test]
+fn queue_exceeds_its_acceptable_wait_only_after_it() {
+    let mut store = MemoryStore::new();
+    run(&mut store, START_NS, vec![Kind::Submit(submit("new"))]);
+    let exceeds = |store: &MemoryStore, minutes: i64| {
+        let now_ns = START_NS + minutes * MINUTE_NS;
+        shown(store, now_ns).exceeds_acceptable_wait(now_ns)
+    };
+    assert_eq!(exceeds(&store, 61), None);
+    let set = SetQueue {
+        queue: "default".into(),
+        acceptable_wait_s: Some(3600),
+        ..SetQueue::default()
+    };
+    run(&mut store, START_NS, vec![Kind::SetQueue(set)]);
+    assert_eq!(exceeds(&store, 59), Some(false));
+    assert_eq!(exceeds(&store, 61), Some(true));
+}
+
+#[test]
+fn stage_needs_workers_only_for_its_own_running_tasks() {
+    for working_state in ["", "shared"] {
+        let mut store = MemoryStore::new();
+        for (name, state) in [("a", "scan"), ("b", "scan"), ("c", "index")] {
+            let task = Submit {
+                current_state: state.into(),
+                auto_target_state: format!("{state}-working"),
+                ..submit(name)
+            };
+            let claim = Claim {
+                queue: "default".into(),
+                current_state: state.into(),
+                override_current_state: working_state.into(),
+                ..Claim::default()
+            };
+            let commands = vec![Kind::Submit(task), Kind::Claim(claim)];
+            run(&mut store, START_NS, commands);
+        }
+        let workers = ["scan", "index", "review", "submitted"].map(|state| {
+            let pool = WorkerPool {
+                queues: vec!["default".into()],
+                state: state.into(),
+                jobs: 1,
+                tasks_per_worker: 1,
+                ..WorkerPool::default()
+            };
+            let now = Now::from_ns(START_NS);
+            pool.desired_workers(&store, now, None).unwrap()
+        });
+        assert_eq!(workers, [2, 1, 0, 0], "{working_state}");
+    }
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! The waits in each stage of a pipeline, and whether they are intended. A pipeline has no definition, so its statistics
-//! show which states have workers, and how those usually behave.
+//! The waits in each stage of a pipeline, and whether they are intended. Unless a stage declares its acceptable wait,
+//! the statistics show whether it has workers, and how those usually behave.
 
 mod batches;
 mod diversions;
@@ -9,6 +9,7 @@ pub mod loops;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use super::acceptable_wait::AcceptableWait;
 use super::intended_waits::IntendedWaits;
 use super::lane_heads::{self, MAX_PRIORITIES};
 use super::longest_wait;
@@ -31,6 +32,16 @@ pub struct StageWait {
     pub since_ns: Option<i64>,
     /// Why that wait is expected, if it is.
     pub intent: Option<Intent>,
+    /// How long its tasks may wait.
+    pub acceptable: AcceptableWait,
+}
+
+impl StageWait {
+    /// Whether its longest wait exceeds a declared acceptable wait; `None` if none is declared.
+    pub fn is_exceeded(&self, now_ns: i64) -> Option<bool> {
+        let waited_ns = self.since_ns.map_or(0, |at_ns| now_ns - at_ns);
+        self.acceptable.is_exceeded_by(waited_ns)
+    }
 }
 
 /// A reason why tasks wait on purpose.
@@ -44,7 +55,7 @@ pub enum Intent {
     Batch,
 }
 
-/// The stages of a queue. If there are too many, those with workers come first, and then the largest.
+/// The stages of a queue. If there are too many, those with workers or their own acceptable wait come first, and then the largest.
 ///
 /// # Errors
 /// If the view can't be read.
@@ -67,14 +78,13 @@ pub fn of_queue(
         states.insert(state, claimable(state));
     }
     states.retain(|state, _| ***state != *DEAD);
+    let settings = view.controls().get(queue).map(|it| &it.settings);
+    let declares = |state: &str| AcceptableWait::of_stage_alone(settings, state).is_declared();
     let mut states = Vec::from_iter(states);
     states.sort_by_cached_key(|(state, tasks)| {
-        let has_backlog = *tasks > 0 && intended.is_claimed(queue, state);
-        (
-            !has_backlog,
-            !intended.is_claimed(queue, state),
-            Reverse(*tasks),
-        )
+        let is_stage = intended.is_claimed(queue, state) || declares(state);
+        let has_backlog = *tasks > 0 && is_stage;
+        (!has_backlog, !is_stage, Reverse(*tasks))
     });
     let mut looks = MAX_PRIORITIES;
     let stages = states.into_iter().take(MAX_STAGES).map(|(state, tasks)| {
@@ -82,6 +92,8 @@ pub fn of_queue(
         let since_ns = longest_wait::of_lane(view, (queue, state), &mut looks, |_| true)?;
         let intent = if view.controls().is_state_paused(queue, state) {
             Some(Intent::Paused)
+        } else if declares(state) {
+            None
         } else if first.is_some_and(|task| intended.includes(&task, state)) {
             Some(Intent::Resting)
         } else {
@@ -94,6 +106,7 @@ pub fn of_queue(
             tasks,
             since_ns,
             intent,
+            acceptable: AcceptableWait::of(settings, state),
         })
     });
     stages.collect()

@@ -39,6 +39,8 @@ pub struct Delay {
     pub unintended_since_ns: Option<i64>,
     /// The late stages, if the queue is a pipeline.
     pub stages: Vec<LateStage>,
+    /// Whether declared acceptable waits cover the delay, so that the queue is not late.
+    pub is_acceptable: bool,
     pub text: String,
 }
 
@@ -107,9 +109,19 @@ impl Blockers {
         exempt.map(|stage| stage.tasks).sum()
     }
 
+    fn is_acceptable(&self, queue: &QueueSummary, now_ns: i64) -> bool {
+        match self.stages.is_empty() {
+            true => queue.exceeds_acceptable_wait(now_ns) == Some(false),
+            false => self.stages.iter().all(|stage| stage.is_acceptable),
+        }
+    }
+
     /// Whether its tasks only rest after their last stage. A worker whose state has never had a task suggests a typo instead.
     fn is_at_rest(&self, workers: Option<&QueueWorkers>) -> bool {
-        let rests = |stage: &LateStage| stage.intent == Some(Intent::Resting) && !stage.counts;
+        let rests = |stage: &LateStage| match stage.intent {
+            Some(Intent::Paused) => false,
+            intent => stage.is_acceptable || intent == Some(Intent::Resting) && !stage.counts,
+        };
         let mut awaited = workers.into_iter().flat_map(|it| it.states.keys());
         !self.claimed_states.is_empty()
             && self.stages.iter().all(rests)
@@ -184,7 +196,8 @@ impl DelayContext<'_> {
         let Some((since_ns, analysis)) = &queue.late else {
             return Delay::default();
         };
-        if blockers.is_at_rest(self.roster.queues.get(&*queue.name)) {
+        let is_acceptable = blockers.is_acceptable(queue, self.now_ns);
+        if blockers.is_at_rest(self.roster.queues.get(&*queue.name)) && !is_acceptable {
             return Delay {
                 stages: blockers.stages,
                 ..Delay::default()
@@ -229,6 +242,7 @@ impl DelayContext<'_> {
             limits: blockers.limits,
             stages: blockers.stages,
             is_function_paused,
+            is_acceptable,
             text,
         }
     }
@@ -248,6 +262,8 @@ impl DelayContext<'_> {
             facts.push(format!("keys or limits are held by {handlers}"));
         }
         let is_limited = facts.iter().any(|fact| !fact.is_empty());
+        let stage_limits = blockers.limits.iter().map(|it| &*it.limit.kept.stage);
+        let limited_stages: Vec<&str> = stage_limits.collect();
         let has_never_run =
             blockers.claimed_states.is_empty() && !self.roster.queues.contains_key(&*queue.name);
         if blockers.stages.is_empty() || has_never_run {
@@ -256,10 +272,12 @@ impl DelayContext<'_> {
         } else {
             let has_backlog = blockers.stages.iter().any(|stage| stage.counts);
             let late = blockers.stages.iter().filter(|it| it.counts == has_backlog);
+            let late = late.filter(|it| !it.is_acceptable);
             let message = StageMessage {
                 queue: &queue.name,
                 roster: self.roster,
-                is_limited,
+                is_limited: facts.len() > 1 || limited_stages.contains(&""),
+                limited_stages: &limited_stages,
                 names_tasks,
                 now_ns: self.now_ns,
             };
@@ -391,8 +409,9 @@ fn describe_limits(queue: &QueueSummary) -> String {
     match &limits[..] {
         [] if !settings.order_by.is_empty() => {
             let keys = settings.order_by.join("/");
-            let dead = match settings.dead_stops_order && queue.tasks.dead > 0 {
-                true => ", and a dead task blocks later ones until it is requeued or purged",
+            let skips_dead = settings.stages.get(DEAD).is_some_and(|it| it.releases_key);
+            let dead = match !skips_dead && queue.tasks.dead > 0 {
+                true => ", and a dead task blocks later ones until it is requeued or canceled",
                 false => "",
             };
             format!("tasks with the same {keys} run in order{dead}")
@@ -424,7 +443,11 @@ fn describe_blocking_limits(blocking: &[BlockingLimit], names_tasks: bool) -> St
             None if blocking.is_paused => "paused".to_owned(),
             None => "at capacity".to_owned(),
         };
-        format!("{name:?}{of}{key}, which is {state}")
+        let stage = match &*blocking.limit.kept.stage {
+            "" => String::new(),
+            stage => format!(" in the stage {stage}"),
+        };
+        format!("{name:?}{of}{key}{stage}, which is {state}")
     });
     let mut limits: Vec<String> = limits.collect();
     // One limit can block several stages.

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-use crate::diagnostics::incident_log::{Entry, IncidentLog};
+use crate::diagnostics::incident_log::{Entry, IncidentLog, Part, notices};
 use crate::diagnostics::worker_roster::Roster;
+use crate::read::acceptable_wait::AcceptableWait;
 use crate::read::delay_analysis::DelayAnalysis;
 use crate::read::intended_waits::IntendedWaits;
 use crate::read::overview::QueueSummary;
@@ -19,7 +20,10 @@ pub struct LateStage {
     pub tasks: u64,
     pub since_ns: i64,
     pub intent: Option<Intent>,
-    /// Whether its wait is compared with the queue's acceptable wait.
+    pub acceptable: AcceptableWait,
+    /// Whether a declared acceptable wait covers its wait.
+    pub is_acceptable: bool,
+    /// Whether it makes its queue late.
     pub counts: bool,
     /// Whether workers have ever claimed from it.
     pub is_claimed: bool,
@@ -57,14 +61,40 @@ pub fn read(
     let diverted = diversions(&stages, history, (&queue.name, roster), stored);
     stages.retain(|it| {
         it.since_ns
-            .is_some_and(|at_ns| now_ns - at_ns >= queue.late_after_ns())
+            .is_some_and(|at_ns| now_ns - at_ns >= it.acceptable.analyzed_after_ns())
     });
     stages.sort_by_key(|stage| stage.since_ns);
     let late = stages.iter().map(|stage| {
         let instead_of = diverted.get(&stage.state).cloned();
-        examine(view, intended, (queue, history), stage, instead_of)
+        let is_exceeded = match &instead_of {
+            // Stranded tasks won't be claimed, however long they may wait.
+            Some(_) if stage.acceptable != AcceptableWait::Any => Some(true),
+            _ if is_catching_up(stage, (&queue.name, stored), now_ns) => Some(true),
+            _ => stage.is_exceeded(now_ns),
+        };
+        examine(
+            view,
+            intended,
+            (queue, history),
+            stage,
+            (instead_of, is_exceeded),
+        )
     });
     late.collect()
+}
+
+/// Whether a stage was reported as late, and its wait has not yet fallen to half of its acceptable wait.
+fn is_catching_up(stage: &StageWait, (queue, stored): (&str, &[Entry]), now_ns: i64) -> bool {
+    let waited_ns = stage.since_ns.map_or(0, |at_ns| now_ns - at_ns);
+    let part = || Part::of_stage("waiting", &stage.state, stage.tasks);
+    let is_reported = |one: &Entry| {
+        one.kind == "late"
+            && one.is_open()
+            && one.queues == [queue]
+            && notices::has_reported(one, &part())
+    };
+    stage.acceptable.is_exceeded_by(waited_ns.saturating_mul(2)) == Some(true)
+        && stored.iter().any(is_reported)
 }
 
 fn examine<'a>(
@@ -72,20 +102,17 @@ fn examine<'a>(
     intended: &IntendedWaits,
     (queue, history): (&QueueSummary, &QueueHistory<'a>),
     stage: &'a StageWait,
-    instead_of: Option<Name>,
+    (instead_of, is_exceeded): (Option<Name>, Option<bool>),
 ) -> Result<LateStage, StoreError> {
     let since_ns = stage.since_ns.unwrap_or_default();
     let (analysis, median_run_us) = history.analyze(&stage.state, since_ns);
-    let has_own_wait = queue
-        .settings
-        .as_ref()
-        .is_some_and(|it| it.acceptable_wait_s > 0);
     Ok(LateStage {
         counts: match stage.intent {
-            None => true,
             Some(Intent::Paused) => false,
-            Some(Intent::Resting | Intent::Batch) => has_own_wait || instead_of.is_some(),
+            intent => is_exceeded.unwrap_or(intent.is_none()),
         },
+        acceptable: stage.acceptable,
+        is_acceptable: is_exceeded == Some(false),
         looping: match stage.intent {
             None => loops::find(view, history, &stage.state)?,
             Some(_) => None,

@@ -16,6 +16,7 @@ use crate::blocking::SerialWorker;
 use crate::diagnostics::worker_roster::Roster;
 use crate::node::{Node, NodeError, TimeSlice};
 use crate::now::Now;
+use crate::read::attention::ONLY_IF_DELAYED;
 use crate::read::intended_waits::{ClaimedLanes, IntendedWaits};
 use crate::read::overview::{Overview, OverviewSnapshot, QueueSelection};
 use crate::store::rows::Name;
@@ -73,6 +74,11 @@ pub async fn read(
         // Tasks that rest in a final state never finish, so their number always grows.
         if !delay.stages.is_empty() && delay.unintended_since_ns.is_none() {
             queue.needs.retain(|need| *need != "growing");
+        }
+        if delay.is_acceptable {
+            let is_about_delay =
+                |need: &&'static str| ONLY_IF_DELAYED.contains(need) || *need == "slower";
+            queue.needs.retain(|need| !is_about_delay(need));
         }
     }
     Ok((overview, delays))

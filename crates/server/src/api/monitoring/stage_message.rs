@@ -25,6 +25,8 @@ pub struct StageMessage<'a> {
     pub roster: &'a Roster,
     /// Whether a limit blocks the queue, so that idle workers explain nothing.
     pub is_limited: bool,
+    /// The stages that a limit of their own blocks.
+    pub limited_stages: &'a [&'a str],
     /// Whether the caller may learn the uuids of the queue's tasks.
     pub names_tasks: bool,
     pub now_ns: i64,
@@ -101,11 +103,12 @@ impl StageMessage<'_> {
         if let Some(overdue) = self.overdue(workers) {
             return vec![overdue];
         }
-        if !self.is_limited && workers.idle_push == workers.connected {
+        let is_limited = self.is_limited || self.limited_stages.contains(&&*stage.state);
+        if !is_limited && workers.idle_push == workers.connected {
             return vec![IDLE_PUSH.to_owned()];
         }
         let load =
-            (!self.is_limited || workers.busy == workers.connected).then(|| describe_load(workers));
+            (!is_limited || workers.busy == workers.connected).then(|| describe_load(workers));
         let slower = stage
             .analysis
             .slower

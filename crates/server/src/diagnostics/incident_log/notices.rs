@@ -216,6 +216,12 @@ fn reported_counts(one: &Entry) -> Option<Vec<(u64, u64)>> {
     Some(pairs.iter().map(|pair| (pair[0], pair[1])).collect())
 }
 
+/// Whether a notification has reported a part of an incident, and that part has not stopped since.
+pub fn has_reported(one: &Entry, part: &Part) -> bool {
+    let counts = reported_counts(one).unwrap_or_default();
+    counts.iter().any(|(digest, _)| *digest == digest_of(part))
+}
+
 fn store_counts(one: &mut Entry, counts: Vec<(u64, u64)>) {
     let pairs = counts
         .into_iter()

@@ -4,7 +4,7 @@
 //! counter would reset at each restart and miss a queue's first events. In contrast, the number of events in the last
 //! five minutes is the same on every node, and correct from the first event.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::stages::{self, StageMetrics};
@@ -98,6 +98,14 @@ impl QueueMetrics {
             }),
         );
         text.gauges(
+            "corndogs_queue_wait_exceeded",
+            "1 if a task has exceeded the acceptable wait that its stage or queue sets, and 0 if such settings cover all waiting tasks",
+            queues.iter().filter_map(|queue| {
+                let is_exceeded = queue.exceeds_acceptable_wait(self.now_ns)?;
+                Some(([("queue", &*queue.name)], u64::from(is_exceeded)))
+            }),
+        );
+        text.gauges(
             "corndogs_queue_paused",
             "1 for each paused queue",
             queues
@@ -105,15 +113,7 @@ impl QueueMetrics {
                 .filter(|queue| queue.needs.contains(&"paused"))
                 .map(|queue| ([("queue", &*queue.name)], 1)),
         );
-        text.gauges(
-            "corndogs_queue_held_up",
-            "1 for each queue whose next task is blocked by a limit",
-            queues
-                .iter()
-                .zip(&self.held_up)
-                .filter(|(_, limits)| !limits.is_empty())
-                .map(|(queue, _)| ([("queue", &*queue.name)], 1)),
-        );
+        self.write_held_up(text);
         self.write_limits(text);
         self.write_events(text);
         self.write_bytes(text);
@@ -143,6 +143,30 @@ impl QueueMetrics {
             "corndogs_queue_max_bytes_usage_ratio",
             "Share of its max_bytes that a queue uses, for the 100 fullest queues with that setting",
             self.byte_usage.iter().map(|(queue, share)| ([("queue", &**queue)], share)),
+        );
+    }
+
+    fn write_held_up(&self, text: &mut MetricsText) {
+        let (mut queues, mut stages) = (BTreeSet::new(), BTreeSet::new());
+        for (queue, limits) in self.overview.queues.iter().zip(&self.held_up) {
+            for blocking in limits {
+                match &*blocking.limit.kept.stage {
+                    "" => queues.insert(&*queue.name),
+                    stage => stages.insert((&*queue.name, stage)),
+                };
+            }
+        }
+        text.gauges(
+            "corndogs_queue_held_up",
+            "1 for each queue whose next task is blocked by a limit on all its stages",
+            queues.into_iter().map(|queue| ([("queue", queue)], 1)),
+        );
+        text.gauges(
+            "corndogs_stage_held_up",
+            "1 for each stage whose next task is blocked by a limit on that stage",
+            stages
+                .into_iter()
+                .map(|(queue, state)| ([("queue", queue), ("state", state)], 1)),
         );
     }
 

@@ -4,6 +4,7 @@ use crate::http::prometheus_text::MetricsText;
 use crate::node::{Node, NodeError};
 use crate::read::intended_waits::{ClaimedLanes, IntendedWaits};
 use crate::read::overview::{self, Overview, QueueSummary};
+use crate::read::stage_attempts::StageAttempts;
 use crate::read::stage_waits::{self, Intent, QueueHistory, StageWait};
 use crate::store::rows::{Name, is_custom_state};
 use crate::store::stats::{Event, StatsCell};
@@ -17,6 +18,8 @@ pub struct StageMetrics {
     queue: Name,
     wait: StageWait,
     waited_s: f64,
+    /// Whether that exceeds a declared acceptable wait, if there is one.
+    is_exceeded: Option<bool>,
     in_flight: u64,
     /// The recent events of its state and of its working state, unless some were not tracked.
     events: Option<(StatsCell, StatsCell)>,
@@ -61,23 +64,32 @@ fn of_queue(
     let recent = overview::recent_minutes(view, now_ns.max(view.header().now.wall_ns));
     let recent = recent.begin_ns()..recent.end_ns();
     let stages = stage_waits::of_queue(view, intended, (summary, history), now_ns)?;
+    let working_states = stages.iter().map(|it| history.working_state(&it.state));
+    let working_states: Vec<Name> = working_states.flatten().cloned().collect();
+    let mut attempts = StageAttempts::default();
     let stages = stages.into_iter().map(|wait| {
         let working = history.working_state(&wait.state).unwrap_or(&wait.state);
+        let is_shared = working_states.iter().filter(|it| *it == working).count() > 1;
+        let in_flight = match is_shared {
+            true => attempts.share(view, (&**queue, &**working), &wait.state)?,
+            false => view.counts().lane(queue, working).in_flight,
+        };
         let events = || {
             (
                 history.sum(&wait.state, &recent),
                 history.sum(working, &recent),
             )
         };
-        StageMetrics {
+        Ok(StageMetrics {
             queue: queue.clone(),
             waited_s: wait.since_ns.map_or(0, |at_ns| (now_ns - at_ns).max(0)) as f64 / 1e9,
-            in_flight: view.counts().lane(queue, working).in_flight,
+            is_exceeded: wait.is_exceeded(now_ns),
+            in_flight,
             events: has_all_events.then(events),
             wait,
-        }
+        })
     });
-    Ok(stages.collect())
+    stages.collect()
 }
 
 /// Whether a queue has a paused stage, or has had a worker and a stage other than the default.
@@ -113,11 +125,19 @@ pub fn write(text: &mut MetricsText, stages: &[StageMetrics]) {
         "1 for each stage whose tasks wait on purpose: resting (no worker has ever claimed from it), paused, or batch (its workers run periodically)",
         stages.iter().filter_map(|it| {
             let reason = match it.wait.intent? {
-                Intent::Resting => "resting",
                 Intent::Paused => "paused",
+                _ if it.is_exceeded == Some(true) => return None,
+                Intent::Resting => "resting",
                 Intent::Batch => "batch",
             };
             Some((it.labels(("reason", reason)), 1))
+        }),
+    );
+    text.gauges(
+        "corndogs_stage_wait_exceeded",
+        "1 if a task has exceeded the acceptable wait of its stage or queue, and otherwise 0, for each stage with such a setting",
+        stages.iter().filter_map(|it| {
+            Some(([("queue", &*it.queue), ("state", &*it.wait.state)], u64::from(it.is_exceeded?)))
         }),
     );
     let known = stages

@@ -18,6 +18,7 @@ use crate::diagnostics::worker_roster::Roster;
 use crate::node::TimeSlice;
 use crate::proto::durable::Episode;
 use crate::proto::v1alpha1::Incident;
+use crate::read::acceptable_wait::AcceptableWait;
 use crate::read::delay_analysis::LATE_AFTER_NS;
 use crate::read::largest_group;
 use crate::read::overview::QueueSummary;
@@ -26,63 +27,83 @@ use crate::store::View;
 /// The maximum number of late queues that are sampled for their most common metadata value.
 const MAX_SAMPLED_QUEUES: usize = 5;
 
-/// How long the tasks of each queue may wait.
+/// How long the tasks of each queue and stage may wait.
 pub struct AcceptableWaits {
     default_ns: Option<i64>,
-    /// The settings in seconds, of the queues that have one.
-    queues: BTreeMap<String, i64>,
+    /// The queues that declare a wait, each with the stages that declare their own.
+    queues: BTreeMap<String, (AcceptableWait, BTreeMap<String, AcceptableWait>)>,
 }
 
 impl AcceptableWaits {
     pub fn read(view: &dyn View, default: Option<Duration>) -> Self {
-        let settings = view
-            .controls()
-            .iter()
-            .map(|(queue, control)| (queue, control.settings.acceptable_wait_s));
-        let settings = settings.filter(|(_, seconds)| *seconds != 0);
+        let queues = view.controls().iter().filter_map(|(queue, control)| {
+            let settings = &control.settings;
+            let stages = settings.stages.keys().filter_map(|stage| {
+                let wait = AcceptableWait::of_stage_alone(Some(settings), stage);
+                wait.is_declared().then(|| (stage.clone(), wait))
+            });
+            let stages: BTreeMap<_, _> = stages.collect();
+            let wait = AcceptableWait::of_queue_alone(settings);
+            (wait.is_declared() || !stages.is_empty()).then(|| (queue.to_string(), (wait, stages)))
+        });
         Self {
             default_ns: default.map(|wait| i64::try_from(wait.as_nanos()).unwrap_or(i64::MAX)),
-            queues: settings
-                .map(|(queue, seconds)| (queue.to_string(), seconds))
-                .collect(),
+            queues: queues.collect(),
         }
+    }
+
+    /// The wait of a queue's stages that declare none; `None` if any wait is acceptable.
+    pub fn of(&self, queue: &str) -> Option<i64> {
+        let wait = self.queues.get(queue).map(|(wait, _)| *wait);
+        wait.unwrap_or_default().limit_ns(self.default_ns)
     }
 
     /// `None` if any wait is acceptable.
-    pub fn of(&self, queue: &str) -> Option<i64> {
-        match self.queues.get(queue) {
-            Some(seconds) => (*seconds > 0).then(|| seconds * 1_000_000_000),
-            None => self.default_ns,
+    pub fn of_stage(&self, queue: &str, stage: &str) -> Option<i64> {
+        match self.queues.get(queue).and_then(|it| it.1.get(stage)) {
+            Some(wait) => wait.limit_ns(self.default_ns),
+            None => self.of(queue),
         }
-    }
-
-    /// The longest wait that counts: any wait if the queue has its own setting, and otherwise only an unintended one.
-    fn waited_ns(
-        &self,
-        queue: &QueueSummary,
-        delay: &Delay,
-        roster: &Roster,
-        now_ns: i64,
-    ) -> Option<i64> {
-        let since_ns = match self.queues.get(&*queue.name) {
-            Some(..=0) => None,
-            Some(_) if delay.stages.is_empty() => queue.waiting_since_ns,
-            None if is_throttled_on_purpose(queue, delay) => {
-                stage_backlogs::stopped_since_ns(queue, &delay.stages, roster)
-            }
-            _ => delay.unintended_since_ns,
-        };
-        since_ns.map(|since_ns| now_ns - since_ns)
     }
 }
 
-/// Whether the tasks wait for a rate limit or quota that is working, or for the end of an operator's timed pause.
-fn is_throttled_on_purpose(queue: &QueueSummary, delay: &Delay) -> bool {
+/// The starts of the waits that count, each with its acceptable wait: any wait under a declared one, and otherwise only an
+/// unintended one.
+fn counted_waits(
+    queue: &QueueSummary,
+    delay: &Delay,
+    roster: &Roster,
+) -> Vec<(i64, AcceptableWait)> {
+    if delay.stages.is_empty() {
+        let since_ns = match queue.acceptable {
+            AcceptableWait::Any => None,
+            AcceptableWait::UpTo(_) => queue.waiting_since_ns,
+            AcceptableWait::Undeclared if is_throttled_on_purpose(queue, delay, None) => None,
+            AcceptableWait::Undeclared => delay.unintended_since_ns,
+        };
+        return Vec::from_iter(since_ns.map(|since_ns| (since_ns, queue.acceptable)));
+    }
+    let stages = delay.stages.iter().filter(|stage| {
+        stage.counts
+            && (stage.acceptable.is_declared()
+                || !is_throttled_on_purpose(queue, delay, Some(&*stage.state))
+                || stage_backlogs::is_stopped(queue, stage, roster))
+    });
+    stages.map(|it| (it.since_ns, it.acceptable)).collect()
+}
+
+/// Whether the tasks of a queue or of one stage wait for a rate limit or quota that is working, or for the end of an
+/// operator's timed pause.
+fn is_throttled_on_purpose(queue: &QueueSummary, delay: &Delay, stage: Option<&str>) -> bool {
     let claimed = queue.activity.lately.claimed;
-    let is_rate_limited = !delay.limits.is_empty()
-        && (delay.throttled_by.is_some() || claimed > 0)
-        && delay
-            .limits
+    let limits = delay.limits.iter();
+    let limits = limits.filter(|it| stage.is_none_or(|stage| it.limit.covers_stage(stage)));
+    let limits: Vec<_> = limits.collect();
+    let is_rate_limited = !limits.is_empty()
+        && (delay.throttled_by.is_some()
+            || claimed > 0
+            || limits.iter().all(|it| it.limit.has_stage()))
+        && limits
             .iter()
             .all(|it| it.limit.kept.per_s > 0 && !it.is_paused && it.oversized.is_none());
     match &queue.settings {
@@ -124,22 +145,18 @@ pub fn add(
         one.done_at = estimate_drain_time(&theirs, now_ns);
     }
     for (queue, delay) in queues {
-        let limit_ns = acceptable.of(&queue.name);
-        incidents.extend(stage_backlogs::paused_incident(
-            queue,
-            &delay.stages,
-            limit_ns,
-            now_ns,
-        ));
+        let times = (acceptable.default_ns, now_ns);
+        incidents.extend(stage_backlogs::paused_incident(queue, &delay.stages, times));
         let Some(mut backlog) = stalls::backlog_incident(queue, delay, now_ns).map(Entry::from)
         else {
             continue;
         };
-        let waited_ns = acceptable.waited_ns(queue, delay, roster, now_ns);
+        let waits = counted_waits(queue, delay, roster);
         let exceeds = |divisor: i64| {
-            limit_ns
-                .zip(waited_ns)
-                .is_some_and(|(limit, waited)| waited > limit / divisor)
+            waits.iter().any(|(since_ns, wait)| {
+                let limit_ns = wait.limit_ns(acceptable.default_ns);
+                limit_ns.is_some_and(|limit_ns| now_ns - since_ns > limit_ns / divisor)
+            })
         };
         let is_reported = stored
             .iter()
@@ -154,7 +171,8 @@ pub fn add(
                 true => exceeds(2),
                 false => {
                     exceeds(1)
-                        || waited_ns >= Some(LATE_AFTER_NS)
+                        || !delay.is_acceptable
+                            && waits.iter().any(|it| now_ns - it.0 >= LATE_AFTER_NS)
                             && !incidents.iter().any(is_failing)
                             && !keeps_up_with_limits(queue, delay)
                 }
@@ -165,7 +183,7 @@ pub fn add(
             let (name, tasks) = ("waiting without a worker".to_owned(), queue.tasks.waiting);
             if !delay.stages.is_empty() {
                 let stages = (&*queue.name, &*delay.stages);
-                stage_backlogs::add_causes(&mut backlog, stages, roster, (limit_ns, now_ns));
+                stage_backlogs::add_causes(&mut backlog, stages, roster, times);
             } else if !roster.is_complete() {
                 backlog.lingering.push(Part { name, tasks });
             } else if !roster.queues.contains_key(&*queue.name) {
@@ -188,8 +206,13 @@ pub fn declined_incidents<'a>(
         queues.entry(&task.queue).or_default().push(task);
     }
     let incidents = queues.into_iter().filter_map(|(queue, tasks)| {
-        let longest = tasks.iter().max_by_key(|task| task.declined_for_ns)?;
-        let (waited_ns, limit_ns) = (longest.declined_for_ns, acceptable.of(queue)?);
+        let limits = tasks
+            .iter()
+            .filter_map(|task| Some((task, acceptable.of_stage(queue, &task.stage)?)));
+        let (longest, limit_ns) = limits.max_by_key(|(task, limit_ns)| {
+            (task.declined_for_ns > *limit_ns, task.declined_for_ns)
+        })?;
+        let waited_ns = longest.declined_for_ns;
         let stages = failure_message::describe_stages(tasks.iter().map(|it| &*it.stage));
         let incident = Incident {
             kind: "late".to_owned(),

@@ -7,14 +7,16 @@ use crate::api::monitoring::late_stages::LateStage;
 use crate::diagnostics::incident_log::{Entry, Part};
 use crate::diagnostics::worker_roster::Roster;
 use crate::proto::v1alpha1::Incident;
+use crate::read::acceptable_wait::AcceptableWait;
 use crate::read::overview::QueueSummary;
 
-/// Restricts a backlog to its late stages. Each that exceeds `limit_ns` is a cause, and so is the loss of its workers.
+/// Restricts a backlog to its late stages. Each that exceeds its acceptable wait is a cause, and so is the loss of its workers.
+/// `times` are the server's default wait and the current time.
 pub fn add_causes(
     backlog: &mut Entry,
     (queue, stages): (&str, &[LateStage]),
     roster: &Roster,
-    (limit_ns, now_ns): (Option<i64>, i64),
+    times: (Option<i64>, i64),
 ) {
     let late = || stages.iter().filter(|stage| stage.counts);
     backlog.tasks = saturating_i64(late().map(|stage| stage.tasks).sum());
@@ -31,7 +33,7 @@ pub fn add_causes(
         } else if !roster.is_attended(queue, &stage.state) {
             parts.push(part("waiting without a worker"));
         }
-        match limit_ns.is_some_and(|limit_ns| now_ns - stage.since_ns > limit_ns) {
+        match is_overdue(stage, times) {
             true => backlog.parts.extend(parts),
             false => backlog.lingering.extend(parts),
         }
@@ -42,17 +44,16 @@ pub fn add_causes(
     }
 }
 
-/// The longest wait in a stage that has lost its workers while the others run. No rate limit explains that.
-pub fn stopped_since_ns(
-    queue: &QueueSummary,
-    stages: &[LateStage],
-    roster: &Roster,
-) -> Option<i64> {
+/// Whether a stage has lost its workers while the others run. No rate limit explains that.
+pub fn is_stopped(queue: &QueueSummary, stage: &LateStage, roster: &Roster) -> bool {
     let is_paused = queue.settings.as_ref().is_some_and(|it| it.is_paused);
     let others_run = !is_paused && roster.is_complete() && roster.queues.contains_key(&*queue.name);
-    let mut late = stages.iter().filter(|stage| others_run && stage.counts);
-    let stopped = late.find(|stage| !roster.is_attended(&queue.name, &stage.state));
-    stopped.map(|stage| stage.since_ns)
+    others_run && !roster.is_attended(&queue.name, &stage.state)
+}
+
+fn is_overdue(stage: &LateStage, (default_ns, now_ns): (Option<i64>, i64)) -> bool {
+    let limit_ns = stage.acceptable.limit_ns(default_ns);
+    limit_ns.is_some_and(|limit_ns| now_ns - stage.since_ns > limit_ns)
 }
 
 /// The incident for stages whose pause may have been forgotten, as for a paused queue. The pause of a state without
@@ -60,14 +61,14 @@ pub fn stopped_since_ns(
 pub fn paused_incident(
     queue: &QueueSummary,
     stages: &[LateStage],
-    limit_ns: Option<i64>,
-    now_ns: i64,
+    times: (Option<i64>, i64),
 ) -> Option<Entry> {
     let settings = queue.settings.as_ref().filter(|it| !it.is_paused)?;
     let paused = stages.iter().filter(|stage| stage.is_claimed);
     let mut paused = paused.filter_map(|it| Some((it, settings.paused_states.get(&*it.state)?)));
-    let (stage, pause) =
-        paused.find(|(_, it)| it.until_ns == 0 || settings.acceptable_wait_s > 0)?;
+    let (stage, pause) = paused.find(|(stage, it)| {
+        it.until_ns == 0 || matches!(stage.acceptable, AcceptableWait::UpTo(_))
+    })?;
     let incident = Incident {
         kind: "paused".to_owned(),
         text: escape_bidi(&format!(
@@ -82,10 +83,9 @@ pub fn paused_incident(
         queues: vec![queue.name.to_string()],
         ..Incident::default()
     };
-    let is_late = limit_ns.is_some_and(|limit_ns| now_ns - stage.since_ns > limit_ns);
     Some(
         Entry::from(incident)
             .with_key_suffix("stage")
-            .serious_if(is_late),
+            .serious_if(is_overdue(stage, times)),
     )
 }

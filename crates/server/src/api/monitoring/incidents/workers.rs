@@ -93,7 +93,7 @@ fn hold_incident(name: &str, oldest: Hold, count: u64, now: Now) -> Incident {
 }
 
 /// Adds an incident for each queue with overdue tasks. It replaces the incident of the backlog that those cause, and is
-/// minor until a task has been held for the queue's acceptable wait.
+/// minor until a task has been held for its stage's acceptable wait.
 pub async fn add_hung(
     incidents: &mut Vec<Entry>,
     roster: &Roster,
@@ -134,14 +134,17 @@ pub async fn add_hung(
             subject: overdue.worker.clone(),
             ..Incident::default()
         });
-        let is_serious = |overdue: &OverdueTasks| {
+        let is_serious = |stage: &str, overdue: &OverdueTasks| {
             let held_ns = roster.read_at - overdue.longest.claim_time;
             acceptable
-                .of(queue)
+                .of_stage(queue, stage)
                 .is_some_and(|limit_ns| held_ns > limit_ns)
         };
-        let mut hung = hung.serious_if(is_serious(overdue));
-        let stages = stages.iter().filter(|(_, overdue)| is_serious(overdue));
+        let mut hung = hung.serious_if(match stages.is_empty() {
+            true => is_serious("submitted", overdue),
+            false => stages.iter().any(|(state, it)| is_serious(state, it)),
+        });
+        let stages = stages.iter().filter(|(state, it)| is_serious(state, it));
         hung.parts
             .extend(stages.map(|(state, it)| Part::of_stage("hung", state, it.tasks)));
         backlog.into_iter().for_each(|late| hung.absorb(late));

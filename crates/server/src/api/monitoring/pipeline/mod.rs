@@ -20,6 +20,7 @@ use crate::api::request::backend::Backend;
 use crate::api::wire::status::to_status;
 use crate::diagnostics::worker_roster::Roster;
 use crate::proto::v1alpha1::*;
+use crate::read::acceptable_wait::AcceptableWait;
 use crate::read::intended_waits::IntendedWaits;
 use crate::store::rows::{Name, is_custom_state};
 use crate::store::stats::{SubjectKind, Window};
@@ -82,7 +83,10 @@ impl Query<'_> {
             self.add_current_status(stage)?;
         }
         let mut stages = link(order::sort(stages, queue));
-        if let Some(at) = find_bottleneck(&stages, self.window.end_ns() > self.now_ns) {
+        let acceptable = |stage: &PipelineStage| self.acceptable_wait(&stage.queue, &stage.state);
+        let includes_now = self.window.end_ns() > self.now_ns;
+        let bottleneck = find_bottleneck(&stages, &acceptable, includes_now);
+        if let Some(at) = bottleneck {
             stages[at].is_bottleneck = true;
         }
         Ok(GetPipelineResponse {
@@ -130,6 +134,11 @@ impl Query<'_> {
         !queue.is_empty() && self.caller.has_role(MONITOR, RoleScope::Queue(queue))
     }
 
+    fn acceptable_wait(&self, queue: &str, state: &str) -> AcceptableWait {
+        let control = self.view.controls().get(queue);
+        AcceptableWait::of(control.map(|it| &it.settings), state)
+    }
+
     fn add_current_status(&self, stage: &mut Stage) -> Result<(), StoreError> {
         let ((queue, state), facts) = (&stage.key, &mut stage.facts);
         let since_ns = (self.intended).longest_other(queue, std::slice::from_ref(state))?;
@@ -141,6 +150,11 @@ impl Query<'_> {
                 0 => !stage.is_claimed && is_custom_state(state),
                 _ => since_ns.is_none(),
             };
+        let acceptable = self.acceptable_wait(queue, state);
+        if since_ns.is_none() && acceptable.is_declared() {
+            facts.longest_wait_ms = age_ms(self.intended.longest(queue, state)?, self.now_ns);
+            facts.is_resting &= is_exceeded(acceptable, facts.longest_wait_ms) != Some(true);
+        }
         facts.workers = (facts.workers).filter(|_| has_workers || self.roster.is_complete());
         let controls = self.view.controls();
         facts.is_paused = controls.is_state_paused(queue, state)
@@ -167,15 +181,46 @@ fn link(stages: Vec<Stage>) -> Vec<PipelineStage> {
     stages.into_iter().map(link_stage).collect()
 }
 
-fn find_bottleneck(stages: &[PipelineStage], includes_now: bool) -> Option<usize> {
+fn is_exceeded(acceptable: AcceptableWait, waited_ms: i64) -> Option<bool> {
+    acceptable.is_exceeded_by(waited_ms.saturating_mul(1_000_000))
+}
+
+fn find_bottleneck(
+    stages: &[PipelineStage],
+    acceptable: &dyn Fn(&PipelineStage) -> AcceptableWait,
+    includes_now: bool,
+) -> Option<usize> {
     let longest = |wait_ms: fn(&PipelineStage) -> i64| {
         let candidates = stages.iter().enumerate();
         candidates
             .filter(|(_, stage)| !stage.is_resting && !stage.is_paused)
             .filter(|(_, stage)| wait_ms(stage) >= MIN_BOTTLENECK_WAIT_MS)
+            .filter(|(_, stage)| is_exceeded(acceptable(stage), wait_ms(stage)) != Some(false))
             .max_by_key(|(_, stage)| wait_ms(stage))
             .map(|(at, _)| at)
     };
     let current = longest(|stage| stage.longest_wait_ms).filter(|_| includes_now);
     current.or_else(|| longest(|stage| stage.waited.unwrap_or_default().p50_us / 1000))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stage_is_the_bottleneck_only_beyond_its_acceptable_wait() {
+        let acceptable = |stage: &PipelineStage| match &*stage.state {
+            "review" => AcceptableWait::UpTo(100_000_000_000),
+            _ => AcceptableWait::Undeclared,
+        };
+        for (waits_s, expected) in [([0, 99], None), ([10, 99], Some(0)), ([10, 101], Some(1))] {
+            let stage = |state: &str, wait_s: i64| PipelineStage {
+                state: state.to_owned(),
+                longest_wait_ms: wait_s * 1000,
+                ..PipelineStage::default()
+            };
+            let stages = [stage("scan", waits_s[0]), stage("review", waits_s[1])];
+            assert_eq!(find_bottleneck(&stages, &acceptable, true), expected);
+        }
+    }
 }
