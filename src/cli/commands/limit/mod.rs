@@ -17,7 +17,7 @@ use corndogs_server::api::queues::list_unlimited;
 pub use self::display::{format_limit_key, queue_limits, separate_claims_per_s};
 use self::display::{format_limits, format_queue_limits, format_settings};
 pub use self::ownership::{owning_queue, resembles_setting};
-pub use self::stage_support::check_stage_support;
+pub use self::stage_support::{check_stage_settings, check_stage_support};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;

@@ -1,4 +1,4 @@
-//! Checks that the cluster can limit a single stage.
+//! Checks that the cluster supports the limits and settings of a stage.
 
 use corndogs_console::CommandError;
 
@@ -10,9 +10,19 @@ pub async fn check_stage_support(client: &ClientFlags, limit: &Limit) -> Result<
     if limit.stage.is_empty() {
         return Ok(());
     }
+    let queue = limit.queues.first().map_or("", String::as_str);
+    require_stages(client, queue, "a limit with a stage").await
+}
+
+/// Fails if the cluster may have a 0.7.0 node, which would report success without changing the stage.
+pub async fn check_stage_settings(client: &ClientFlags, queue: &str) -> Result<(), CommandError> {
+    require_stages(client, queue, "a setting of a stage").await
+}
+
+async fn require_stages(client: &ClientFlags, queue: &str, what: &str) -> Result<(), CommandError> {
     let request = ListTasksRequest {
         filter: Some(TaskFilter {
-            queue: limit.queues.first().cloned().unwrap_or_default(),
+            queue: queue.to_owned(),
             uuids: vec![uuid::Uuid::nil().to_string()],
             ..TaskFilter::default()
         }),
@@ -22,9 +32,8 @@ pub async fn check_stage_support(client: &ClientFlags, limit: &Limit) -> Result<
     // Nodes report this capability from cluster version 11 on.
     match page.capabilities.iter().any(|name| name == "strict_bulk") {
         true => Ok(()),
-        false => Err(CommandError::Failed(
-            "a limit with a stage requires cluster version 11; nothing was done\nhint: finish the upgrade of all nodes"
-                .to_owned(),
-        )),
+        false => Err(CommandError::Failed(format!(
+            "{what} requires cluster version 11; nothing was done\nhint: finish the upgrade of all nodes"
+        ))),
     }
 }

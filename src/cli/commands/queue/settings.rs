@@ -12,7 +12,7 @@ use super::flags::{QueueFlags, SharedFlags, StageFlags};
 use super::pause_target::PauseTarget;
 use super::stage::{clear_stage_request, find_stage, stage_request};
 use super::{rate_limit, retention};
-use crate::cli::commands::limit::add_key_hint;
+use crate::cli::commands::limit::{add_key_hint, check_stage_settings};
 use crate::cli::connection::client::{MutationFlags, TaskService};
 use crate::cli::connection::unknown_queue;
 use crate::cli::flags::confirmation::ConfirmationFlag;
@@ -68,6 +68,7 @@ impl SetQueue {
         if let Some(stage) = self.stage {
             let backoff = find_stage(&old, &stage).and_then(|old| old.retry_backoff);
             let change = self.stage_flags.into_change(stage, &self.shared, backoff)?;
+            check_stage_settings(client, &self.queue).await?;
             unknown_queue::warn_if_no_stage(client, &self.queue, &change.stage).await;
             return update_settings(stage_request(&self.queue, change), &self.client).await;
         }

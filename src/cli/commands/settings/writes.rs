@@ -10,7 +10,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use super::keys::time_zone;
 use super::objects::{CONCURRENT_CALLS, Id, Kind, Settings};
-use crate::cli::commands::limit::check_stage_support;
+use crate::cli::commands::limit::{check_stage_settings, check_stage_support};
 use crate::cli::commands::queue::{clear_stage_request, find_stage, stage_request};
 use crate::cli::commands::schedule::fetch_schedule;
 use crate::cli::connection::client::{MutationFlags, ScheduleService, TaskService};
@@ -56,7 +56,12 @@ impl Write {
 
     async fn send(self, client: &MutationFlags) -> Result<(), CommandError> {
         match self {
-            Self::Queue(set) => client.mutate(*set, TaskService::set_queue).await.map(drop),
+            Self::Queue(set) => {
+                if set.stage.is_some() {
+                    check_stage_settings(&client.client, &set.queue).await?;
+                }
+                client.mutate(*set, TaskService::set_queue).await.map(drop)
+            }
             Self::Limit(set) => {
                 if let Some(limit) = &set.limit {
                     check_stage_support(&client.client, limit).await?;
