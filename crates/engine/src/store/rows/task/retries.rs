@@ -19,9 +19,14 @@ impl Task {
         }
     }
 
-    /// Whether it has maximum attempts that those of the worker's function replace.
+    /// Whether it has maximum attempts that those of the worker's function replace. That includes an unset maximum
+    /// beside a backoff, which a worker could not otherwise tell from explicitly unlimited attempts.
     pub fn has_default_attempts(&self) -> bool {
-        self.extras.retry_defaults.has_attempts() && !self.producer_policy().is_attempts_replaced
+        let extras = &self.extras;
+        if self.max_attempts == 0 {
+            return extras.backoff.is_some() && !extras.has_unlimited_attempts;
+        }
+        extras.retry_defaults.has_attempts() && !self.producer_policy().is_attempts_replaced
     }
 
     /// Whether it has a backoff that the one of the worker's function replaces.
