@@ -169,7 +169,8 @@ func (h inPlaceHost) runHandler(known *handler, store *memory.Task) outcome {
 
 // move continues the task if a handler is defined for its next stage. Otherwise, the task rests there.
 func (h inPlaceHost) move(task *memory.Task, move *wire.Move) memory.Ending {
-	if move.NewState != h.find(move.UUID).Task.Stage {
+	changesStage := move.NewState != h.find(move.UUID).Task.Stage
+	if changesStage {
 		task.ClearSteps(move.ReadSignals.Names)
 	}
 	moved := h.change(move.UUID, func(found *wire.TaskDetails) {
@@ -177,6 +178,10 @@ func (h inPlaceHost) move(task *memory.Task, move *wire.Move) memory.Ending {
 		found.Task.Priority = *cmp.Or(move.Priority, &found.Task.Priority)
 		if found.Task.NotBefore = 0; len(move.Payload) > 0 {
 			found.Task.Payload = move.Payload
+		}
+		if next := h.worker.handlerOfStage(found.Task); next != nil && changesStage {
+			_, declared := next.settings.fallbacks()
+			found.Task.MaxAttempts = cmp.Or(declared, task.Request.MaxAttempts)
 		}
 	})
 	if h.worker.handlerOfStage(moved) == nil {

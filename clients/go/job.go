@@ -90,11 +90,8 @@ func (j *Job) IsLastAttempt() bool {
 	if j.task == nil {
 		return false
 	}
-	most := j.Task.MaxAttempts
-	if j.task.RetryBackoff == nil {
-		most = cmp.Or(most, int(j.fallbackMaxAttempts))
-	}
-	return most > 0 && j.failures()+1 >= most || j.journal.ReplaysLastAttempt.Load()
+	most := j.task.MaxAttemptsWith(j.fallbackMaxAttempts)
+	return most > 0 && wire.Int(j.failures()+1) >= most || j.journal.ReplaysLastAttempt.Load()
 }
 
 // failures returns the server's count, which a saved step resets.

@@ -23,6 +23,8 @@ type Limit struct {
 	By []string
 	// Queues lists the queues to which the limit applies; nil means all.
 	Queues []string
+	// Stage restricts the limit to the claims from this stage of its Queues.
+	Stage string
 	// Unit is the unit that is counted, as passed to [Cost] and [Job.Used]. Without one, each attempt counts as 1.
 	Unit string
 	// Amounts overrides Amount per [LimitKey]; -1 removes the override. 0 is valid only for UnlimitedKeys.
@@ -109,6 +111,7 @@ type limitMessage struct {
 	Per          wire.Int            `json:"per,omitempty"`
 	By           []string            `json:"by,omitempty"`
 	Queues       []string            `json:"queues,omitempty"`
+	Stage        string              `json:"stage,omitempty"`
 	Unit         string              `json:"unit,omitempty"`
 	Amounts      map[string]wire.Int `json:"amounts,omitempty"`
 	Tiers        map[string]wire.Int `json:"tiers,omitempty"`
@@ -134,7 +137,7 @@ type limitsResponse struct {
 
 func (a *limitsResponse) info(limit limitMessage) LimitInfo {
 	info := LimitInfo{IsPreparing: slices.Contains(a.Preparing, limit.Name), Limit: Limit{
-		Name: limit.Name, Per: limit.Per.Duration(), By: limit.By, Queues: limit.Queues, Unit: limit.Unit,
+		Name: limit.Name, Per: limit.Per.Duration(), By: limit.By, Queues: limit.Queues, Stage: limit.Stage, Unit: limit.Unit,
 		Amounts: wire.Convert[int64](limit.Amounts), Tiers: wire.Convert[int64](limit.Tiers),
 		UnlimitedKeys: limit.UnlimitedKeys, UnlimitedTiers: limit.UnlimitedTiers,
 		Smooth: switchOf(limit.Smooth), CountFromEnd: switchOf(limit.CountFromEnd),
@@ -159,8 +162,8 @@ func (a *limitsResponse) info(limit limitMessage) LimitInfo {
 	return info
 }
 
-// SetLimit creates a limit, or changes the specified fields of the limit with this name. By, Unit and Per can't be
-// changed, and may be omitted.
+// SetLimit creates a limit, or changes the specified fields of the limit with this name. By, Unit, Per and Stage
+// can't be changed, and may be omitted.
 func (c *Client) SetLimit(ctx context.Context, limit Limit) error {
 	if limit.Per > 0 && limit.Per < time.Millisecond {
 		return errorf(ErrInvalid, "Per is %v; specify a unit, as in 60*time.Second", limit.Per)
@@ -173,7 +176,7 @@ func (c *Client) SetLimit(ctx context.Context, limit Limit) error {
 		return errorf(ErrInvalid, "Amount must not be 0; to keep the amount, pass its current value; to stop work, use PauseLimit; for no limit, use Unlimited")
 	}
 	message := limitMessage{
-		Name: limit.Name, Per: wire.Seconds(limit.Per), By: limit.By, Queues: limit.Queues, Unit: limit.Unit,
+		Name: limit.Name, Per: wire.Seconds(limit.Per), By: limit.By, Queues: limit.Queues, Stage: limit.Stage, Unit: limit.Unit,
 		Amounts: wire.Convert[wire.Int](limit.Amounts), Tiers: wire.Convert[wire.Int](limit.Tiers),
 		UnlimitedKeys: limit.UnlimitedKeys, UnlimitedTiers: limit.UnlimitedTiers,
 		Smooth: limit.Smooth.message(), CountFromEnd: limit.CountFromEnd.message(),

@@ -1,6 +1,7 @@
 package corndogs
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -61,22 +62,22 @@ func (s settings) with(options []Option) settings {
 	return s
 }
 
-// fallbacks returns the retry policy that a definition declares, for tasks that were submitted without one.
+// fallbacks returns the retry policy that a definition declares, which replaces a task's unset or default values.
+// Zero declares nothing, so unlimited attempts are a large number.
 func (s *settings) fallbacks() (backoff wire.Backoff, maxAttempts wire.Int) {
 	if !s.request.QueueRetryBackoff {
 		backoff = *s.request.RetryBackoff
 	}
 	if !s.request.QueueMaxAttempts {
-		maxAttempts = max(s.request.MaxAttempts, 0)
+		maxAttempts = max(cmp.Or(s.request.MaxAttempts, math.MaxUint32), 0)
 	}
 	return backoff, maxAttempts
 }
 
-// completeBackoff adds the default cap to a step's policy that has neither a cap nor attempts. For a submit,
-// the server does that, because the queue may set the attempts.
+// completeBackoff adds the default cap to a step's policy that has none.
 func (s *settings) completeBackoff() *wire.Backoff {
 	backoff := *s.request.RetryBackoff
-	if s.request.QueueMaxAttempts && backoff.Cap == 0 {
+	if backoff.Cap == 0 {
 		backoff.Cap = max(backoff.Initial, defaultCapSeconds)
 	}
 	return &backoff
@@ -128,7 +129,7 @@ func ExpiresIn(span time.Duration) Option {
 }
 
 // MaxAttempts sets the number of failures after which the task is dead; [Unlimited] retries indefinitely. The default
-// is the queue's setting, or else 25.
+// is the setting of the stage or the queue, or else 25. A definition's value also applies to tasks that were moved to its stage.
 func MaxAttempts(attempts int) Option {
 	// The protocol's 0 is unlimited, and a negative number is invalid.
 	switch attempts {
@@ -140,13 +141,12 @@ func MaxAttempts(attempts int) Option {
 	return option(func(s *settings) { s.request.MaxAttempts, s.request.QueueMaxAttempts = wire.Int(attempts), false })
 }
 
-// Backoff is an [Option] that sets the exponential backoff after a failure. The default is the queue's setting, or else
-// one second, doubling up to one hour. Its durations are rounded up to whole seconds.
+// Backoff is an [Option] that sets the exponential backoff after a failure. The default is the setting of the stage or
+// the queue, or else one second, doubling up to one hour. Its durations are rounded up to whole seconds.
 type Backoff struct {
 	// Initial is the first delay, up to one year. It is required.
 	Initial time.Duration
-	// Cap is the maximum delay. If it is 0 and neither [MaxAttempts] nor the queue sets the attempts, the cap is one hour
-	// or Initial, whichever is longer. Otherwise, 0 means one year.
+	// Cap is the maximum delay. 0 means one hour or Initial, whichever is longer.
 	Cap time.Duration
 	// Factor is the multiplier applied to each successive delay, from 1 to 100; 0 means 2.
 	Factor float64

@@ -10,13 +10,13 @@ import (
 	"github.com/catalystcommunity/corndogs/clients/go/internal/wire"
 )
 
-func TestStepBackoffWithoutCapOrAttemptsGetsTheDefaultCap(t *testing.T) {
+func TestStepBackoffWithoutCapGetsTheDefaultCap(t *testing.T) {
 	job := &Job{journal: steps.New(&memory.Task{}, &wire.Task{})}
 	for want, options := range map[wire.Backoff][]Option{
 		{Initial: 10, Cap: 3600}:                      {Backoff{Initial: 10 * time.Second}},
 		{Initial: 7200, Cap: 7200, JitterPercent: 50}: {Backoff{Initial: 2 * time.Hour, Jitter: 0.5}},
 		{Initial: 10, Cap: 60}:                        {Backoff{Initial: 10 * time.Second, Cap: time.Minute}},
-		{Initial: 10}:                                 {Backoff{Initial: 10 * time.Second}, MaxAttempts(25)},
+		{Initial: 20, Cap: 3600}:                      {Backoff{Initial: 20 * time.Second}, MaxAttempts(25)},
 	} {
 		if retry, _, err := job.stepPolicy(t.Context(), "step", options); err != nil || *retry.Backoff != want {
 			t.Errorf("got %+v, want %+v (%v)", retry.Backoff, want, err)
@@ -24,7 +24,7 @@ func TestStepBackoffWithoutCapOrAttemptsGetsTheDefaultCap(t *testing.T) {
 	}
 }
 
-// A task without a policy never has the default attempts, and its queue may have set others.
+// The server adds the cap.
 func TestFallbackBackoffGetsNoDefaultCap(t *testing.T) {
 	defined := defaults("test").with([]Option{Backoff{Initial: 10 * time.Second}})
 	if fallback, _ := defined.fallbacks(); fallback != (wire.Backoff{Initial: 10}) {

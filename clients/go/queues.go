@@ -41,12 +41,12 @@ func MaxWaiting(tasks int) QueueSetting {
 }
 
 // RateLimit lets all workers together start at most this many tasks in any period of the given length, which is rounded
-// up to seconds. It replaces [MaxClaimsPerSecond].
+// up to seconds.
 func RateLimit(tasks int, per time.Duration) QueueSetting {
 	return setting("rateLimit", fields{"amount": wire.Int(tasks), "per": wire.Seconds(per)})
 }
 
-// MaxClaimsPerSecond limits the average rate of the queue's claims. Unlike [RateLimit], it allows bursts.
+// MaxClaimsPerSecond is a [RateLimit] whose period is one second.
 func MaxClaimsPerSecond(claims int) QueueSetting {
 	return setting("maxClaimsPerS", wire.Int(claims))
 }
@@ -81,7 +81,8 @@ func Weights(weights map[string]int64) QueueSetting {
 }
 
 // OrderBy makes tasks with the same values of these labels run one at a time, in submission order. Without labels, it
-// disables ordering.
+// disables ordering. A task holds its key until it has finished, in every stage and while it is dead, except in a [Stage]
+// with ReleasesKey.
 func OrderBy(labels ...string) QueueSetting {
 	if len(labels) == 0 {
 		labels = []string{""}
@@ -89,7 +90,7 @@ func OrderBy(labels ...string) QueueSetting {
 	return setting("orderBy", labels)
 }
 
-// DeadStopsOrder makes a dead task block the tasks behind it until it is requeued or canceled.
+// DeadStopsOrder makes every dead task block the tasks behind it, even if it never held its key; see [OrderBy].
 func DeadStopsOrder(does bool) QueueSetting {
 	return setting("deadStopsOrder", does)
 }
@@ -212,6 +213,9 @@ type QueueInfo struct {
 	DueOrder           bool
 
 	AcceptableWait, DefaultTimeout, DefaultClaimTimeout, TimeLimit time.Duration
+
+	// Stages lists the stages that have settings of their own, ordered by name.
+	Stages []Stage
 }
 
 // GetQueue returns a queue's statistics and settings. A queue that has never been used is reported as empty.
@@ -231,7 +235,8 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 			Weights                                                        map[string]wire.Int
 			OrderBy                                                        []string
 			DefaultRetryBackoff                                            *wire.Backoff
-			RateLimit                                                      struct{ Amount, Per wire.Int }
+			RateLimit                                                      rateMessage
+			Stages                                                         []stageMessage
 		}
 	}
 	err := c.query(ctx, "GetQueue", fields{"queue": queue}, &answer)
@@ -249,7 +254,7 @@ func (c *Client) GetQueue(ctx context.Context, queue string) (QueueInfo, error) 
 		PayloadRetention: set.PayloadRetention.Duration(), Statuses: wire.Convert[int64](now.Statuses),
 		MaxBytes: int64(set.MaxBytes), DeadRetention: set.DeadRetention.Duration(), DueOrder: set.DueOrder,
 		DefaultTimeout: set.DefaultTimeout.Duration(), DefaultClaimTimeout: set.DefaultClaimTimeout.Duration(),
-		AcceptableWait: set.AcceptableWait.Duration(), TimeLimit: set.TimeLimit.Duration(),
+		AcceptableWait: set.AcceptableWait.Duration(), TimeLimit: set.TimeLimit.Duration(), Stages: stagesOf(set.Stages),
 	}, err
 }
 

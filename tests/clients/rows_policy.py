@@ -43,6 +43,62 @@ def row_62_declared_max_attempts_apply_to_a_task_without_any(trial):
     assert [event["last"] for event in worker.of("begun", only_backoff)] == [True]
 
 
+def attempts_until_death(trial, worker, uuid):
+    """Returns whether the worker took each attempt for the last one."""
+    trial.ends(uuid, "dead")
+    return [event["last"] for event in worker.of("begun", uuid)]
+
+
+def row_62_declared_max_attempts_replace_only_a_default(trial):
+    worker = trial.worker(max_attempts=1)
+    default = trial.submit(FAIL, maxAttempts=25, queueMaxAttempts=True, retryBackoff={"initial": 100})
+    assert attempts_until_death(trial, worker, default) == [True]
+    unlimited = trial.submit(FAIL, queueMaxAttempts=False, retryBackoff={"initial": 100})
+    assert until(lambda: tried(trial, unlimited, 1), "the failure")["currentState"] == "submitted"
+    assert [event["last"] for event in worker.of("begun", unlimited)] == [False]
+
+
+def row_62_a_function_without_a_policy_keeps_the_producers_default(trial):
+    worker = trial.worker()
+    defaults = {"queueMaxAttempts": True, "queueRetryBackoff": True}
+    assert attempts_until_death(trial, worker, trial.submit(FAIL, maxAttempts=1, **defaults)) == [True]
+    delayed = trial.submit(FAIL, maxAttempts=2, retryBackoff={"initial": 100}, **defaults)
+    task = until(lambda: tried(trial, delayed, 1), "the failure")
+    assert int(task["notBefore"]) - int(task["updateTime"]) == 100 * S
+
+
+def moved_after_a_failure(trial, **policy):
+    """Submits a task that fails once, and then moves to `paid`, where it always fails."""
+    uuid = trial.submit(FAIL, queueRetryBackoff=False, **policy)
+    for method, fields in ("FailTask", {}), ("UpdateTask", {"newState": "paid"}):
+        task = until(lambda: trial.call("GetNextTask", queue=trial.queue).get("task"), "a claim")
+        trial.call(method, uuid=uuid, attempt=task["attempt"], **fields)
+    return uuid
+
+
+@needs("moves")
+def row_119_after_a_move_the_functions_max_attempts_apply(trial):
+    uuids = [moved_after_a_failure(trial, maxAttempts=attempts, queueMaxAttempts=False) for attempts in (0, 2, 25)]
+    worker = trial.worker(stage="paid", max_attempts=3)
+    for uuid in uuids:
+        assert attempts_until_death(trial, worker, uuid) == [False, False, True]
+
+
+@needs("moves")
+def row_119_after_a_move_a_functions_unlimited_attempts_apply(trial):
+    uuid = moved_after_a_failure(trial, maxAttempts=2)
+    worker = trial.worker(stage="paid", max_attempts=-1)
+    until(lambda: len(worker.of("begun", uuid)) >= 3, "the third attempt")
+    assert not any(event["last"] for event in worker.of("begun", uuid))
+
+
+def row_120_a_stages_policy_overrides_the_functions(trial):
+    trial.call("SetQueue", queue=trial.queue, stage={"stage": "submitted", "maxAttempts": 2})
+    worker = trial.worker(max_attempts=1)
+    assert attempts_until_death(trial, worker, trial.submit(FAIL)) == [False, True]
+    assert attempts_until_death(trial, worker, trial.submit(FAIL, maxAttempts=1)) == [True]
+
+
 @needs()
 def row_63_a_release_keeps_an_operators_priority_and_uses_no_attempt(trial):
     worker = trial.worker()

@@ -69,7 +69,7 @@ func TestQueueSettings(t *testing.T) {
 	want := corndogs.QueueInfo{
 		Waiting: 1, Paused: true, PauseReason: "repairs", MaxInFlight: 5, MaxWaiting: 1, MaxClaimsPerSecond: 9, MaxInFlightPerGroup: 2,
 		GroupBy: "org", Fair: true, Weights: map[string]int64{"acme": 3}, OrderBy: []string{"org", "user"}, DeadStopsOrder: true,
-		Retention: time.Hour, DefaultMaxAttempts: 4, DefaultBackoff: backoff, MaxWaitingPerGroup: 7,
+		Retention: time.Hour, DefaultMaxAttempts: 4, DefaultBackoff: backoff, MaxWaitingPerGroup: 7, RateLimit: 9, RateLimitPer: time.Second,
 		Statuses: map[string]int64{corndogs.StatusWaiting: 1}, MaxBytes: 1 << 33, DeadRetention: time.Hour, DueOrder: true,
 		AcceptableWait: -time.Second, DefaultTimeout: time.Minute, DefaultClaimTimeout: time.Second, TimeLimit: 2 * time.Hour,
 	}
@@ -91,6 +91,26 @@ func TestARateLimitReplacesMaxClaimsPerSecond(t *testing.T) {
 	equal(t, must(client.GetQueue(ctx, "q"))(t), corndogs.QueueInfo{RateLimit: 30, RateLimitPer: time.Minute})
 	is(t, client.SetQueue(ctx, "q", corndogs.RateLimit(corndogs.Unlimited, 0)), nil)
 	equal(t, must(client.GetQueue(ctx, "q"))(t), corndogs.QueueInfo{})
+}
+
+func TestStageSettings(t *testing.T) {
+	ctx, client := begin(t), corndogstest.Server(t)
+	review := corndogs.Stage{
+		Name: "review", MaxAttempts: 20, Backoff: corndogs.Backoff{Initial: time.Minute, Cap: time.Hour, Factor: 3},
+		ClaimTimeout: time.Minute, TimeLimit: time.Second, AcceptableWait: time.Hour, MaxInFlight: 3,
+		RateLimit: 5, RateLimitPer: time.Minute, MaxWait: 2 * time.Hour, AfterMaxWait: "lapsed", ReleasesKey: corndogs.On,
+	}
+	is(t, client.SetQueue(ctx, "q", corndogs.OrderBy("account")), nil)
+	is(t, client.SetStage(ctx, "q", review), nil)
+	is(t, client.SetStage(ctx, "q", corndogs.Stage{Name: "review", MaxAttempts: corndogs.Unlimited}), nil)
+	review.MaxAttempts = 0
+	equal(t, must(client.GetQueue(ctx, "q"))(t).Stages, []corndogs.Stage{review})
+	is(t, client.SetStage(ctx, "q", corndogs.Stage{Name: "review", MaxWait: 7}), corndogs.ErrInvalid)
+	is(t, client.SetStage(ctx, "q", corndogs.Stage{Name: "review", Clear: true}), nil)
+	equal(t, len(must(client.GetQueue(ctx, "q"))(t).Stages), 0)
+
+	is(t, client.SetLimit(ctx, corndogs.Limit{Name: "api", Amount: 5, Queues: []string{"q"}, Stage: "review"}), nil)
+	equal(t, must(client.GetLimit(ctx, "api"))(t).Stage, "review")
 }
 
 func TestZeroAndEmptyValuesAreRejected(t *testing.T) {

@@ -36,7 +36,7 @@ from .client import Client
 from .codec import RAW
 from .errors import TaskFailed
 from .function import Labels, TaskFunction, kind_of
-from .managing import QueueOptions
+from .managing import QueueOptions, StageOptions
 from .model import DEFAULT_BACKOFF, DEFAULT_PRIORITY, DefaultAttempts, RetryBackoff, Submit, Task
 from .question import Question
 from .sync import SyncClient
@@ -130,6 +130,7 @@ class App(Registry, TaskCalls):
         self.schedules: dict[str, Every] = {}
         self.questions: dict[str, Question[Any, Any]] = {}
         self.queues: dict[str, QueueOptions] = {}
+        self.stages: dict[tuple[str, str], StageOptions] = {}
         self._retry_for = retry_for
         self._addresses = addresses
         self._token_file = token_file
@@ -326,6 +327,10 @@ class App(Registry, TaskCalls):
         server. See `queues.set` for the settings.
         """
         self.queues[name] = settings
+
+    def stage(self, queue: str, name: str, **settings: "Unpack[StageOptions]") -> None:
+        """Declares the settings of a stage, which `corndogs-schedules` sends to the server. See `queues.set_stage`."""
+        self.stages[queue, name] = settings
 
     def check_queue(self, queue: str) -> None:
         """Logs a warning, once per queue, if tasks are submitted to a queue that workers don't claim from."""

@@ -459,7 +459,7 @@ class Client(Messaging):
 
         `message` becomes the task's last_error, truncated to 1,024 bytes. The task can be claimed again after
         `retry_after` (rounded up to whole seconds, from 1 second to 365 days); None uses the task's own backoff, or
-        retries immediately if it has none. With `dead`, the task moves to the state `dead` without further attempts.
+        the server's if it has none. With `dead`, the task moves to the state `dead` without further attempts.
         With `not_tried`, the attempt is not counted, because the work never started. `used` is the attempt's actual
         cost, as in `complete`. The limits in `pause_limits` are paused for this task's key until `retry_after` has
         elapsed, so no worker receives a task that they count under that key; use this when a downstream service is

@@ -15,12 +15,12 @@ from ._steps.journal import Journal, deferring_cancel
 from ._steps.memory_store import direct_journal
 from .codec import Codec
 from .errors import StepError
-from .model import DEFAULT_BACKOFF, DefaultAttempts, Progress, RetryBackoff, Submit, Task
+from .model import DEFAULT_BACKOFF, Progress, RetryBackoff, Submit, Task
 from .steps import Retrying, Steps
 
 T = TypeVar("T")
 
-_DEFAULT_ATTEMPTS = DefaultAttempts(25)
+_DEFAULT_ATTEMPTS = 25
 
 _MIN_DELAY, _MAX_DELAY = timedelta(seconds=1), timedelta(days=365)
 
@@ -38,7 +38,7 @@ class Job(Steps, Generic[T]):
         default=lambda units: cost_units.check("used", units), repr=False, compare=False
     )
     _open_journal: Callable[[], Journal] = field(default=direct_journal, repr=False, compare=False)
-    _fallback_max_attempts: int = field(default=0, repr=False, compare=False)
+    _max_attempts: int = field(default=0, repr=False, compare=False)
 
     def _journal(self) -> Journal:
         return self._open_journal()
@@ -53,8 +53,7 @@ class Job(Steps, Generic[T]):
         failures = self.task.failed_attempts
         if failures and self._journal().has_progress:
             failures = 0
-        fallback = self._fallback_max_attempts if self.task.retry_backoff is None else 0
-        return 0 < (self.task.max_attempts or fallback) <= failures + 1
+        return 0 < (self._max_attempts or self.task.max_attempts) <= failures + 1
 
     @property
     def cancelled(self) -> bool:
@@ -98,7 +97,7 @@ class Job(Steps, Generic[T]):
             raise TypeError(f"timeout: must be a timedelta, got {timeout!r}")
         if timeout is not None and timeout <= timedelta(0):
             raise ValueError(f"timeout: must be positive, got {timeout}")
-        if isinstance(max_attempts, DefaultAttempts) and isinstance(backoff, RetryBackoff) and backoff.cap is None:
+        if isinstance(backoff, RetryBackoff) and backoff.cap is None:
             backoff = replace(backoff, cap=max(backoff.initial, DEFAULT_BACKOFF.cap or backoff.initial))
         timeout_s = None if timeout is None else timeout.total_seconds()
         return Retrying(self._journal(), partial(_step_retry, attempts, backoff), timeout_s)

@@ -88,6 +88,8 @@ class Limit:
     count_from_end: bool = False
     tiers: Mapping[str, int] = field(default_factory=dict)
     uncounted: UncountedClaims | None = None
+    stage: str = ""
+    """The stage whose claims it counts; empty means all stages."""
 
 
 class Limits:
@@ -104,6 +106,7 @@ class Limits:
         per: timedelta | None = None,
         by: str | Sequence[str] = (),
         queues: str | Sequence[str] | None = None,
+        stage: str = "",
         unit: str = "",
         amounts: Mapping[Any, float] | None = None,
         tiers: Mapping[Any, float] | None = None,
@@ -112,7 +115,7 @@ class Limits:
         smooth: bool | None = None,
         count_from_end: bool | None = None,
     ) -> Limit:
-        """Creates a limit, or changes the given properties of an existing one. `by`, `unit` and `per` can't change.
+        """Creates a limit, or changes the given properties of an existing one, except `by`, `unit`, `per` and `stage`.
 
         `amount` is how much tasks may use concurrently (a concurrency limit), or within any window of length `per` (a
         rate limit). `by` lists metadata keys, such as the labels of a task function; each value gets its own amount.
@@ -123,6 +126,7 @@ class Limits:
 
         `tiers` are amounts for patterns of keys, such as {"*/paid": 300} with by=["customer", "plan"]. `smooth` spreads
         claims evenly over `per`. With `count_from_end`, a claim counts until `per` after its attempt has ended.
+        With `stage`, the limit applies only to claims from that stage of its `queues`.
         """
         scalars.check_duration("per", per)
         if per is not None and per.microseconds:
@@ -132,6 +136,7 @@ class Limits:
         limit = limits_pb2.Limit(
             name=name,
             queues=_texts(queues or ()),
+            stage=stage,
             by=_texts(by),
             unit=unit,
             amount=None if amount is None else _whole(amount),
@@ -200,6 +205,7 @@ def _limits(answer: limits_pb2.GetLimitsResponse) -> tuple[Limit, ...]:
         Limit(
             name=limit.name,
             queues=tuple(limit.queues),
+            stage=limit.stage,
             by=tuple(limit.by),
             unit=limit.unit,
             amount=limit.amount,

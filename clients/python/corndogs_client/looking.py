@@ -10,6 +10,23 @@ from .model import RateLimit, RetryBackoff, Task
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class StageSettings:
+    """The settings of one stage of a queue; see `Queues.set_stage`. None, 0 and empty mean not set."""
+
+    stage: str
+    max_attempts: int = 0
+    retry_backoff: RetryBackoff | None = None
+    claim_timeout: timedelta | None = None
+    time_limit: timedelta | None = None
+    max_in_flight: int = 0
+    rate_limit: RateLimit | None = None
+    acceptable_wait: timedelta | None = None
+    max_wait: timedelta | None = None
+    after_max_wait: str = ""
+    releases_key: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class QueueSettings:
     """A queue's settings. None, 0 and empty mean no limit, or the server's default."""
 
@@ -22,7 +39,7 @@ class QueueSettings:
     """The metadata key whose value is a task's group."""
     max_in_flight_per_group: int
     max_claims_per_s: int
-    """An average rate. Unlike `rate_limit`, it allows bursts."""
+    """The amount of `rate_limit` if its period is one second; otherwise 0."""
     max_waiting: int
     """The maximum number of waiting tasks, as counted in QueueFigures; further submits raise ResourceExhausted."""
     default_timeout: timedelta | None
@@ -55,6 +72,8 @@ class QueueSettings:
     """How long tasks may wait before a notification is sent; negative if any wait is acceptable."""
     time_limit: timedelta | None = None
     """How long an attempt may run before the server fails it."""
+    stages: tuple[StageSettings, ...] = ()
+    """The stages that have settings of their own, ordered by name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,7 +5,7 @@
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 from uuid import UUID
 
 from . import errors
@@ -13,7 +13,7 @@ from ._proto import corndogs_pb2 as pb
 from ._proto import figures_pb2, looking_pb2, queues_pb2, schedules_pb2
 from ._protocol import queue_settings, scalars, wire
 from ._protocol.dataclass_mapping import to_dataclass
-from ._protocol.queue_settings import QueueOptions, without_none
+from ._protocol.queue_settings import QueueOptions, StageOptions, without_none
 from ._runtime import tracing
 from ._status import Code
 from ._transport.nodes import Nodes
@@ -34,7 +34,10 @@ from .looking import (
 )
 from .model import NO_TIMEOUT, RateLimit, RetryBackoff, Submit, Task
 
-__all__ = ["QueueOptions", "Queues", "Schedules", "Tasks"]
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+__all__ = ["QueueOptions", "Queues", "Schedules", "StageOptions", "Tasks"]
 
 _PAGE = 1000
 # The maximum number of tasks that one call changes, so that each call returns quickly.
@@ -88,13 +91,15 @@ class Queues:
         indefinitely. 0 is rejected in these; to stop work, pause the queue. An empty string or list, or timedelta(0),
         restores the default of any other setting.
 
-        `rate_limit` is a sliding window, which RateLimit(-1) removes. It replaces `max_claims_per_s`, which allows bursts.
+        `rate_limit` is a sliding window, which RateLimit(-1) removes. `max_claims_per_s=N` means RateLimit(N).
 
         With `fair`, claims are scheduled fairly between the groups of `group_by`. `weights` gives some groups a larger
         share, as in {"acme": 3}; unlisted groups keep their weights. `order_by` lists metadata keys: tasks with the
-        same values are processed one at a time, in submission order. With `dead_stops_order`, a dead task blocks those
-        behind it. With `due_order`, retries and scheduled tasks join the queue when they become due, instead of keeping
-        the position of their submit. `pause_for` pauses the queue for that duration.
+        same values are processed one at a time, in submission order. A task holds its key until it has finished, in
+        every stage and while it is dead, except in a stage with `releases_key`. With `dead_stops_order`, every dead task
+        blocks those behind it, even if it never held the key. With `due_order`, retries and scheduled tasks join the
+        queue when they become due, instead of keeping the position of their submit. `pause_for` pauses the queue for
+        that duration.
 
         Finished tasks keep their payloads for `payload_retention`. A negative one overrides the server's default with none.
         Dead tasks are purged after `dead_retention`. Submits and messages beyond `max_bytes` raise ResourceExhausted.
@@ -129,6 +134,22 @@ class Queues:
             pause_for=pause_for,
             pause_reason=pause_reason,
         )
+        answer = await self._nodes.call("SetQueue", request, queues_pb2.SetQueueResponse)
+        return to_dataclass(QueueSettings, answer.settings)
+
+    async def set_stage(
+        self, queue: str, stage: str, *, clear: bool = False, **settings: "Unpack[StageOptions]"
+    ) -> QueueSettings:
+        """Changes the given settings of one stage, and returns all of the queue's settings.
+
+        `max_attempts`, `retry_backoff`, `claim_timeout`, `time_limit` and `acceptable_wait` override the queue's settings.
+        `max_in_flight` and `rate_limit` apply in addition to the queue's limits. A task that has waited for `max_wait`
+        moves to the state `after_max_wait`, by default `dead`. With `releases_key`, tasks that wait in this stage hold
+        no ordering key.
+
+        Settings are removed as in `set`, and `max_wait` by a negative duration. `clear` first removes all of them.
+        """
+        request = queue_settings.stage_request(queue, stage, clear, settings)
         answer = await self._nodes.call("SetQueue", request, queues_pb2.SetQueueResponse)
         return to_dataclass(QueueSettings, answer.settings)
 

@@ -34,8 +34,7 @@ class RetryBackoff:
     initial: timedelta
     """The delay after the first attempt, rounded up to whole seconds, from 1 second to 365 days."""
     cap: timedelta | None = None
-    """The maximum delay. Without one, a task with the default max_attempts gets the default cap, but never one below
-    `initial`; for other tasks, None means 365 days."""
+    """The maximum delay. None means one hour, or `initial` if that is longer."""
     factor_percent: int = 200
     """Each delay as a percentage of the previous one: 100 is a fixed delay, 200 doubles it, 10,000 is the maximum."""
     jitter_percent: int = 0
@@ -76,7 +75,7 @@ class Progress:
 
 
 class DefaultAttempts(int):
-    """A max_attempts value that the caller did not set explicitly, so the queue's default overrides it."""
+    """A max_attempts value that the caller did not set explicitly, so the stage, the queue and the function override it."""
 
 
 class DefaultPriority(int):
@@ -123,7 +122,8 @@ class Task(_Origin):
     claim_timeout: timedelta | None = None
     """The lease duration for claims that don't specify one."""
     max_attempts: int = 0
-    """How many attempts may fail or time out before the task is dead; 0 means unlimited."""
+    """How many attempts may fail or time out in one stage before the task is dead; 0 means unlimited. If it is unset or
+    only a default, the worker's function may replace it."""
     retry_backoff: RetryBackoff | None = None
     """If None, the task can be claimed again immediately after a failure or a timeout."""
     last_error: str = ""
@@ -143,7 +143,7 @@ class Task(_Origin):
     used: Mapping[str, int] = field(default_factory=dict)
     """The actual cost of the last attempt, if its worker reported it."""
     failed_attempts: int = 0
-    """The number of failed or timed-out attempts that count towards max_attempts."""
+    """The number of failed or timed-out attempts that count towards max_attempts. A move resets it."""
     step_count: int = 0
     """The number of values that its durable steps and waits have."""
     is_canceling: bool = False
@@ -263,7 +263,7 @@ class Submit(_SubmitOptions):
 
     Once `max_attempts` attempts have failed or timed out, the task moves to the state `dead` (the dead-letter queue); -1
     retries indefinitely. `retry_backoff` is the delay after each such attempt; None leaves the delay to the worker. If
-    you omit these two, the queue's settings take precedence over the defaults here.
+    you omit these two, or once the task has moved, its stage, its queue and its worker's function take precedence.
 
     With your own `uuid`, or a `unique_key`, submitting again does not create a duplicate. `unique_mode` specifies what
     happens to the task that already has the `unique_key`: "keep" returns it, "replace" gives it this payload, and

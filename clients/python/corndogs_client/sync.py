@@ -66,6 +66,7 @@ class SyncQueues(_Blocking[Queues]):
     """Manages queue settings and reports queue statistics."""
 
     set = _call(Queues.set)
+    set_stage = _call(Queues.set_stage)
     pause = _call(Queues.pause)
     resume = _call(Queues.resume)
     get = _call(Queues.get)

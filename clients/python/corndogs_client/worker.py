@@ -49,9 +49,9 @@ class Worker(Generic[T]):
     queue is full, the worker keeps the finished task and its slot. If it returns Move, the task moves to another stage.
 
     If the handler raises, the attempt fails: the task returns to the state it was claimed from, with the error as its
-    last_error. It can be claimed again after the delay of a Retry, else after its own retry_backoff, else after
-    `backoff(number of failures)` or the server's default. If it has exhausted its max_attempts, or the handler raises
-    Dead, it moves to the state `dead` (the dead-letter queue) instead.
+    last_error. It can be claimed again after the delay of a Retry, else after the backoff of its submit, stage or queue,
+    else after `backoff(number of failures)`, else after the default backoff. If it has exhausted its max_attempts, or
+    the handler raises Dead, it moves to the state `dead` (the dead-letter queue) instead.
 
     The server pushes tasks over a stream as soon as they are available, and reports lost leases immediately.
     If the server doesn't support streams, the worker long-polls for up to `wait`. The

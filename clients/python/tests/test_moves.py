@@ -35,6 +35,16 @@ def test_test_modes_run_all_stages(app: App, mode: Callable[[App], AbstractConte
         assert app.result(charge.submit(7), timeout=timedelta(seconds=PATIENCE)) == ["P-7", "packed", 3]
 
 
+@pytest.mark.parametrize("mode", [App.in_place, App.working])
+def test_max_attempts_of_a_stages_function_apply_after_a_move(
+    app: App, mode: Callable[[App], AbstractContextManager[Any]]
+) -> None:
+    charge = app.task(name="charge", state="new", max_attempts=5, keep_result=True)(lambda: Move("paid"))
+    app.task(name="pack", state="paid", max_attempts=1)(lambda: current_job().is_last_attempt)
+    with mode(app):
+        assert app.result(charge.submit(), timeout=timedelta(seconds=PATIENCE)) is True
+
+
 def test_worker_for_several_named_states_requires_one(app: App) -> None:
     define_pipeline(app)
     with pytest.raises(ValueError, match="new, packed, paid; select one with --state"):

@@ -5,8 +5,9 @@ from datetime import timedelta
 
 import pytest
 
-from corndogs_client import App, InvalidArgument, RetryBackoff
+from corndogs_client import App, InvalidArgument, RateLimit, RetryBackoff
 from corndogs_client._app.schedule_sync import put
+from corndogs_client.looking import StageSettings
 from pytest_corndogs import corndogs
 
 __all__ = ["corndogs"]
@@ -46,6 +47,36 @@ def test_dry_run_only_reads_and_shows_what_it_would_undo(corndogs, monkeypatch):
         "would set queue shop: max_in_flight=10 (now 2)",
         "would replace shop.report: cron='@yearly' (now '@daily'), priority=unset (now 3)",
     ]
+
+
+def test_declared_stages_are_previewed_and_set(corndogs):
+    app, day = App("docs"), timedelta(days=1)
+    settings = {
+        "max_attempts": 20,
+        "retry_backoff": RetryBackoff(timedelta(seconds=5), cap=day),
+        "claim_timeout": timedelta(seconds=30),
+        "time_limit": timedelta(seconds=10),
+        "max_in_flight": 3,
+        "rate_limit": RateLimit(5),
+        "acceptable_wait": day,
+        "max_wait": 7 * day,
+        "after_max_wait": "lapsed",
+        "releases_key": True,
+    }
+    queues = app.client.queues
+    queues.set("docs", order_by="account")
+    app.stage("docs", "review", **settings)
+    [preview] = put(app, is_tried=True)
+    assert preview.startswith("would set stage review of queue docs: max_attempts=20 (now unset), ")
+    list(put(app))
+    assert queues.get("docs").settings.stages == (StageSettings(stage="review", **settings),)
+    assert list(put(app, is_tried=True)) == ["unchanged stage review of queue docs"]
+    queues.set_stage("docs", "review", max_attempts=-1)
+    assert list(put(app, is_tried=True)) == ["would set stage review of queue docs: max_attempts=20 (now unset)"]
+    assert queues.set_stage("docs", "review", clear=True).stages == ()
+    with pytest.raises(TypeError, match="group_by"):
+        queues.set_stage("docs", "review", group_by="account")
+    assert app.client.limits.set("api", 5, per=day, queues="docs", stage="review").stage == "review"
 
 
 def test_dry_run_uses_the_servers_reading_of_the_expression(corndogs):

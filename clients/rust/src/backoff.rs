@@ -8,14 +8,13 @@ use crate::proto;
 /// Exponential backoff for attempts that fail or time out. The delay starts at `initial` and grows with each attempt,
 /// and the server enforces it. The default starts at one second and doubles each time, up to one hour.
 ///
-/// If neither the submit nor its queue sets `max_attempts`, a backoff without a cap gets a cap of one hour or `initial`,
-/// whichever is longer.
+/// A backoff without a cap gets a cap of one hour or `initial`, whichever is longer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use = "pass it to `Submit::retry_backoff`"]
 pub struct RetryBackoff {
     /// The delay after the first attempt, from one second to 365 days. It is rounded up to whole seconds.
     pub initial: Duration,
-    /// The maximum delay; `None` means the default cap for a task with the default attempts, and otherwise 365 days.
+    /// The maximum delay; `None` means one hour or `initial`, whichever is longer.
     pub cap: Option<Duration>,
     /// Each delay as a percentage of the previous one: 100 keeps it constant, 200 doubles it, and the maximum is
     /// 10,000.

@@ -17,7 +17,7 @@ pub const MAX_RETRY_S: i64 = 365 * 24 * 3600;
 pub const NO_RETRY: i64 = -1;
 
 /// Why an attempt failed, and when to retry the task. By default, the task is retried after its own backoff. If it
-/// has none, a worker applies its [retry delay](crate::Worker::retry_delay), and `Client::fail` applies no delay.
+/// has none, a worker applies its [retry delay](crate::Worker::retry_delay), or else the server chooses the delay.
 ///
 /// The function of a durable step can also return it as its error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

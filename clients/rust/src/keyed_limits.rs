@@ -50,6 +50,12 @@ impl Limit {
         self
     }
 
+    /// Applies the limit only to the claims from this stage of its [queues](Self::queues).
+    pub fn stage(mut self, stage: impl Into<String>) -> Self {
+        self.limit.stage = stage.into();
+        self
+    }
+
     /// Partitions the limit by these metadata keys, outermost first. Each value has its own capacity.
     pub fn by<K: Into<String>>(mut self, keys: impl IntoIterator<Item = K>) -> Self {
         self.limit.by = keys.into_iter().map(Into::into).collect();
@@ -131,8 +137,8 @@ pub struct Limits {
 }
 
 impl Client {
-    /// Creates a limit, or changes the specified properties of the existing limit with the same name. Its keys, unit
-    /// and period can't change.
+    /// Creates a limit, or changes the specified properties of the existing limit with the same name. Its keys, unit,
+    /// period and stage can't change.
     ///
     /// # Errors
     /// The errors of any [`Client`] call.

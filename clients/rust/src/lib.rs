@@ -72,7 +72,7 @@ pub use keyed_limits::{Limit, Limits};
 pub use options::Options;
 pub use outbox::Row;
 pub use proto::IfPartFails;
-pub use queue_settings::QueueChange;
+pub use queue_settings::{QueueChange, StageChange};
 pub use steps::{Awaited, Message, Receipt, TaskRef, Winner};
 pub use submit::Submit;
 pub use task::{Part, Progress, Run, Task};

@@ -1,9 +1,9 @@
-//! Settings of queues.
+//! Settings of queues and their stages.
 
 use std::time::Duration;
 
 use crate::convert::to_s;
-use crate::proto::{GetQueueRequest, QueueSettings, RateLimit, SetQueueRequest};
+use crate::proto::{GetQueueRequest, QueueSettings, RateLimit, SetQueueRequest, SetStage};
 use crate::retry::NodeClient;
 use crate::{Client, Error, RetryBackoff};
 
@@ -67,15 +67,14 @@ impl QueueChange {
     }
 
     /// Allows at most `amount` claims in any period of `per`, rounded up to whole seconds. This replaces the queue's
-    /// rate limit, including [`Self::max_claims_per_s`]; an amount of -1 removes it.
+    /// rate limit; an amount of -1 removes it.
     pub fn rate_limit(mut self, amount: i64, per: Duration) -> Self {
         let per = to_s(per);
         self.request.rate_limit = Some(RateLimit { amount, per });
         self
     }
 
-    /// The average number of claims per second; -1 means unlimited. Unlike [`Self::rate_limit`], this allows bursts of
-    /// up to twice as many claims in one second.
+    /// Sets a [`Self::rate_limit`] whose period is one second; -1 means unlimited.
     pub fn max_claims_per_s(mut self, claims: i64) -> Self {
         self.request.max_claims_per_s = Some(claims);
         self
@@ -112,7 +111,8 @@ impl QueueChange {
     }
 
     /// Tasks with the same values for these metadata keys are processed one at a time, in submit order. An empty list
-    /// removes the ordering.
+    /// removes the ordering. A task holds its key until it has finished, in every stage and while it is dead, except in
+    /// a stage with [`StageChange::releases_key`].
     pub fn order_by<K: Into<String>>(mut self, keys: impl IntoIterator<Item = K>) -> Self {
         self.request.order_by = keys.into_iter().map(Into::into).collect();
         if self.request.order_by.is_empty() {
@@ -141,7 +141,7 @@ impl QueueChange {
         self
     }
 
-    /// Whether a dead task blocks the other tasks with the same `order_by` values.
+    /// Whether every dead task blocks the other tasks with the same `order_by` values, even if it never held its key.
     pub fn dead_stops_order(mut self, stops: bool) -> Self {
         self.request.dead_stops_order = Some(stops);
         self
@@ -200,6 +200,105 @@ impl QueueChange {
     }
 }
 
+/// Changes to the settings of one stage, for [`Client::set_stage`]. Settings that are not specified keep their values.
+///
+/// ```no_run
+/// # use corndogs_client::{Client, Error, StageChange};
+/// # use std::time::Duration;
+/// # async fn example(client: &Client) -> Result<(), Error> {
+/// let extracted = StageChange::of("docs", "extracted").max_attempts(20);
+/// client.set_stage(extracted.rate_limit(5, Duration::from_secs(1))).await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone)]
+#[must_use = "pass it to `Client::set_stage`"]
+pub struct StageChange {
+    queue: String,
+    change: SetStage,
+}
+
+impl StageChange {
+    /// Creates an empty set of changes for the stage whose tasks wait in this state.
+    pub fn of(queue: impl Into<String>, stage: impl Into<String>) -> Self {
+        Self {
+            queue: queue.into(),
+            change: SetStage {
+                stage: stage.into(),
+                ..Default::default()
+            },
+        }
+    }
+
+    /// Removes all of the stage's settings before the other changes apply.
+    pub fn clear(mut self) -> Self {
+        self.change.clear = true;
+        self
+    }
+
+    /// The maximum number of attempts in this stage, which overrides the queue's and the worker's; -1 removes the
+    /// setting.
+    pub fn max_attempts(mut self, attempts: i64) -> Self {
+        self.change.max_attempts = Some(attempts);
+        self
+    }
+
+    /// The backoff in this stage, which overrides the queue's and the worker's; `None` removes the setting.
+    pub fn retry_backoff(mut self, backoff: Option<RetryBackoff>) -> Self {
+        self.change.retry_backoff = Some(backoff.map(Into::into).unwrap_or_default());
+        self
+    }
+
+    /// The lease duration if the claim has none; zero removes the setting.
+    pub fn claim_timeout(mut self, time: Duration) -> Self {
+        self.change.claim_timeout = Some(seconds(time));
+        self
+    }
+
+    /// Overrides [`QueueChange::time_limit`]; zero removes the setting.
+    pub fn time_limit(mut self, time: Duration) -> Self {
+        self.change.time_limit = Some(seconds(time));
+        self
+    }
+
+    /// The maximum number of tasks in flight that were claimed from this stage; -1 removes the setting.
+    pub fn max_in_flight(mut self, tasks: i64) -> Self {
+        self.change.max_in_flight = Some(tasks);
+        self
+    }
+
+    /// Like [`QueueChange::rate_limit`], for the claims from this stage. The queue's limits apply too.
+    pub fn rate_limit(mut self, amount: i64, per: Duration) -> Self {
+        let per = to_s(per);
+        self.change.rate_limit = Some(RateLimit { amount, per });
+        self
+    }
+
+    /// Overrides [`QueueChange::acceptable_wait`]. Zero removes the setting, and `None` accepts any wait.
+    pub fn acceptable_wait(mut self, wait: Option<Duration>) -> Self {
+        self.change.acceptable_wait = Some(wait.map_or(-1, seconds));
+        self
+    }
+
+    /// How long a task may wait in this stage before it moves to [`Self::after_max_wait`]; `None` means indefinitely.
+    pub fn max_wait(mut self, wait: impl Into<Option<Duration>>) -> Self {
+        self.change.max_wait = Some(wait.into().map_or(-1, seconds));
+        self
+    }
+
+    /// The state to which a task moves after [`Self::max_wait`]. The default is `dead`.
+    pub fn after_max_wait(mut self, state: impl Into<String>) -> Self {
+        self.change.after_max_wait = Some(state.into());
+        self
+    }
+
+    /// Whether tasks that wait in this stage hold no ordering key; see [`QueueChange::order_by`].
+    pub fn releases_key(mut self, releases: bool) -> Self {
+        self.change.releases_key = Some(releases);
+        self
+    }
+}
+
 /// Rounds up to whole seconds, but keeps zero, which unsets a setting.
 fn seconds(time: Duration) -> i64 {
     if time.is_zero() { 0 } else { to_s(time) }
@@ -226,5 +325,15 @@ impl Client {
     pub async fn set_queue(&self, change: QueueChange) -> Result<QueueSettings, Error> {
         let answer = self.write(change.request, NodeClient::set_queue).await?;
         Ok(answer.settings.unwrap_or_default())
+    }
+
+    /// Changes the settings of a stage, and returns all of its queue's settings.
+    ///
+    /// # Errors
+    /// The errors of any [`Client`] call.
+    pub async fn set_stage(&self, stage: StageChange) -> Result<QueueSettings, Error> {
+        let mut change = QueueChange::of(stage.queue);
+        change.request.stage = Some(stage.change);
+        self.set_queue(change).await
     }
 }

@@ -182,8 +182,8 @@ impl<C> Submit<C> {
         self
     }
 
-    /// How many attempts may fail or time out before the task is dead; [`u32::MAX`] means unlimited. The default is the queue's
-    /// setting, or else 25.
+    /// How many attempts may fail or time out before the task is dead; [`u32::MAX`] means unlimited. The default is the setting
+    /// of the stage, the queue or the worker, or else 25. After a move, those override this value.
     pub fn max_attempts(mut self, attempts: u32) -> Self {
         self.request.max_attempts = crate::convert::to_max_attempts(attempts);
         self.request.queue_max_attempts = Some(false);

@@ -24,7 +24,7 @@ export {
 export type { Limit, LimitKey, LimitOptions, Limits, LimitUse } from "./limits.js";
 export type { Logger } from "./log.js";
 export type { CallOptions, ChangeOptions } from "./nodes.js";
-export type { PauseOptions, Queue, QueueSettings, Queues } from "./queues.js";
+export type { PauseOptions, Queue, QueueSettings, Queues, StageSettings } from "./queues.js";
 export type { FoundTask, Part, Run, Status, SubmittedTask, Task } from "./responses.js";
 export type { DeclaredSchedule, Schedule, ScheduleOptions, ScheduleOutcome, Schedules, SyncOptions } from "./schedules.js";
 export type { Schema } from "./schema.js";

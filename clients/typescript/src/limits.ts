@@ -9,7 +9,7 @@ import * as wire from "./wire.js";
 /** A key of a limit: the values of its labels, such as `["acme", "ann"]`, or the server's format, `"acme/ann"`. */
 export type LimitKey = string | number | bigint | readonly (string | number | bigint)[];
 
-/** The definition of a limit. `per`, `by` and `unit` can't be changed later. */
+/** The definition of a limit. `per`, `by`, `unit` and `stage` can't be changed later. */
 export interface LimitOptions {
   /** The capacity, or `"off"`, so that only overrides, tiers and pauses apply. 0 is rejected; to stop work, use `pause`. */
   amount?: number | "off";
@@ -24,6 +24,8 @@ export interface LimitOptions {
   unit?: string;
   /** The queues to which the limit applies. Default: all. */
   queues?: string | readonly string[];
+  /** Restricts the limit to the claims from this stage of its `queues`. */
+  stage?: string;
   /** Per-key overrides of `amount`, such as `{ "acme/ann": 500 }`. -1 removes the override. */
   amounts?: Readonly<Record<string, number>>;
   /** Like `amounts`, for patterns in which an asterisk matches any value, such as `{ "acme/*": 300 }`. */
@@ -64,6 +66,7 @@ export interface Limit {
   readonly by: readonly string[];
   readonly unit: string | undefined;
   readonly queues: readonly string[];
+  readonly stage?: string;
   readonly amounts: Readonly<Record<string, number>>;
   readonly tiers: Readonly<Record<string, number>>;
   readonly smooth: boolean;
@@ -87,6 +90,7 @@ interface Response {
     by?: string[];
     unit?: string;
     queues?: string[];
+    stage?: string;
     amounts?: wire.Amounts;
     tiers?: wire.Amounts;
     smooth?: boolean;
@@ -97,7 +101,7 @@ interface Response {
 }
 
 const KEYS_SHOWN = 100;
-const OPTIONS = "amount per by unit queues amounts tiers unlimitedKeys unlimitedTiers smooth countFromEnd".split(" ");
+const OPTIONS = "amount per by unit queues stage amounts tiers unlimitedKeys unlimitedTiers smooth countFromEnd".split(" ");
 
 function useOf(use: WireUsage & { key?: string }): LimitUse {
   return {
@@ -118,13 +122,14 @@ function limitsIn({ limits = [], uses = [], uncounted = [] }: Response): Limit[]
     return { missingKey: Number(missingKey), missingCost: Number(missingCost) };
   };
   return limits.map(
-    ({ name, amount, per, by = [], unit, queues = [], amounts, tiers, smooth = false, countFromEnd = false }) => ({
+    ({ name, amount, per, by = [], unit, queues = [], stage, amounts, tiers, smooth = false, countFromEnd = false }) => ({
       name,
       amount: Number(amount ?? 0),
       per: per ? { seconds: Number(per) } : undefined,
       by,
       unit,
       queues,
+      ...(stage && { stage }),
       amounts: wire.numbers(amounts),
       tiers: wire.numbers(tiers),
       smooth,

@@ -11,9 +11,9 @@ import * as wire from "./wire.js";
 export interface QueueSettings {
   /** The concurrency limit: the maximum number of in-flight tasks across all workers. */
   maxInFlight: number | "off";
-  /** At most `amount` tasks start in any period of `per`. It replaces `maxClaimsPerSecond`, and `null` removes both. */
+  /** At most `amount` tasks start in any period of `per`. `null` removes the limit. */
   rateLimit?: { amount: number; per: Span } | null;
-  /** The average number of tasks that start per second. Unlike `rateLimit`, it allows bursts of up to twice as many. */
+  /** Sets a `rateLimit` whose period is one second. It is ignored beside a `rateLimit`. */
   maxClaimsPerSecond: number | "off";
   /** The maximum number of waiting tasks; further submits throw {@link ResourceExhausted}. */
   maxWaiting: number | "off";
@@ -26,9 +26,12 @@ export interface QueueSettings {
   fair: boolean;
   /** The weights of groups in fair scheduling; the default is 1. An update keeps unlisted groups, and 0 removes one. */
   weights: Readonly<Record<string, number>>;
-  /** Labels: tasks with the same values are processed one at a time, in order. */
+  /**
+   * Labels: tasks with the same values are processed one at a time, in order. A task holds its key until it has finished,
+   * in every stage and while it is dead, except in a stage with {@link StageSettings.releasesKey}.
+   */
   orderBy: readonly string[];
-  /** Whether a dead task blocks the tasks behind it in that order. */
+  /** Whether every dead task blocks the tasks behind it, even if it never held its key. */
   deadStopsOrder: boolean;
   /** Whether retries and scheduled tasks join the queue when they become due, instead of keeping the position of their submit. */
   dueOrder?: boolean;
@@ -57,9 +60,31 @@ export interface QueueSettings {
   defaultBackoff: Backoff | null;
 }
 
+/** The settings of one stage of a queue. They are removed like those of a queue, and omitted if they are not set. */
+export interface StageSettings {
+  /** Overrides the queue's setting and the definition's, as does `backoff`. */
+  maxAttempts?: number | "off";
+  backoff?: Backoff | null;
+  /** The lease duration if the claim has none. This library's workers always use their own. */
+  claimTimeout?: Span;
+  /** Overrides the queue's setting, as does `acceptableWait`. */
+  timeLimit?: Span;
+  acceptableWait?: Span | "off";
+  /** Applies in addition to the queue's limits, as does `rateLimit`. */
+  maxInFlight?: number | "off";
+  rateLimit?: { amount: number; per: Span } | null;
+  /** A task that has waited in the stage for this long moves to the state `afterMaxWait`, by default `dead`. */
+  maxWait?: Span | "off";
+  afterMaxWait?: string;
+  /** Whether tasks that wait in this stage hold no ordering key; see {@link QueueSettings.orderBy}. */
+  releasesKey?: boolean;
+}
+
 /** A queue's settings and current statistics. */
 export interface Queue {
   readonly settings: QueueSettings;
+  /** The stages that have settings of their own, by name. */
+  readonly stages?: Readonly<Record<string, StageSettings>>;
   /** Set while it is paused. */
   readonly paused: { readonly until: Date | undefined; readonly reason: string } | undefined;
   /** Live tasks that no worker holds. Includes delayed tasks, but not dead tasks or joins that wait for their parts. */
@@ -97,6 +122,18 @@ const OTHERS = [
   "defaultBackoff",
 ];
 
+const STAGE_COUNTS = ["maxAttempts", "maxInFlight"] as const;
+const STAGE_SPANS = ["claimTimeout", "timeLimit"] as const;
+const STAGE_SPANS_OR_OFF = ["acceptableWait", "maxWait"] as const;
+const STAGE_OTHERS = ["backoff", "rateLimit", "afterMaxWait", "releasesKey", "clear"];
+
+type WireStage = Partial<Record<(typeof STAGE_COUNTS | typeof STAGE_SPANS | typeof STAGE_SPANS_OR_OFF)[number], wire.Int64>> &
+  Pick<StageSettings, "afterMaxWait" | "releasesKey"> & {
+    stage: string;
+    retryBackoff?: wire.Backoff;
+    rateLimit?: WireSettings["rateLimit"];
+  };
+
 type ListedName = (typeof COUNTS | typeof SPANS | typeof SPANS_OR_OFF)[number];
 
 type WireSettings = Partial<Record<ListedName | "maxClaimsPerS" | "maxBytes" | "pausedUntil", wire.Int64>> &
@@ -106,6 +143,7 @@ type WireSettings = Partial<Record<ListedName | "maxClaimsPerS" | "maxBytes" | "
     rateLimit?: { amount?: wire.Int64; per?: wire.Int64 };
     paused?: boolean;
     pauseReason?: string;
+    stages?: WireStage[];
   };
 
 function backoffIn({ initial, cap, factorPercent, jitterPercent }: wire.Backoff): Backoff {
@@ -117,7 +155,8 @@ function backoffIn({ initial, cap, factorPercent, jitterPercent }: wire.Backoff)
   };
 }
 
-function rateLimitOf(limit: { amount: number; per: Span }): WireSettings["rateLimit"] {
+function rateLimitOf(limit: QueueSettings["rateLimit"]): WireSettings["rateLimit"] {
+  if (!limit) return limit === null ? {} : undefined;
   return { amount: int64("rateLimit.amount", limit.amount ?? NaN), per: seconds("rateLimit.per", limit.per) };
 }
 
@@ -125,11 +164,31 @@ const limitOf = (name: string, limit: number | "off" | undefined) => (limit === 
 
 const limitIn = (limit: wire.Int64 | undefined) => Number(limit ?? 0) || "off";
 
+const rateLimitIn = (limit: WireSettings["rateLimit"]) =>
+  limit && { rateLimit: { amount: Number(limit.amount), per: { seconds: Number(limit.per) } } };
+
+const spanOf = (name: string, span: Span | "off" | undefined) => (span === "off" ? -1 : seconds(name, span));
+
+function spansIn<Name extends string>(said: Partial<Record<NoInfer<Name>, wire.Int64>>, names: readonly Name[]) {
+  const set = names.filter((name) => Number(said[name] ?? 0) !== 0);
+  return Object.fromEntries(set.map((name) => [name, Number(said[name]) < 0 ? "off" : { seconds: Number(said[name]) }]));
+}
+
+function stageIn(said: WireStage): StageSettings {
+  return {
+    ...Object.fromEntries(STAGE_COUNTS.filter((name) => said[name]).map((name) => [name, Number(said[name])])),
+    ...spansIn(said, [...STAGE_SPANS, ...STAGE_SPANS_OR_OFF]),
+    ...(said.retryBackoff && { backoff: backoffIn(said.retryBackoff) }),
+    ...rateLimitIn(said.rateLimit),
+    ...(said.afterMaxWait && { afterMaxWait: said.afterMaxWait }),
+    ...(said.releasesKey && { releasesKey: true }),
+  };
+}
+
 function settingsIn(said: WireSettings = {}): QueueSettings {
-  const spans = [...SPANS, ...SPANS_OR_OFF].filter((name) => Number(said[name] ?? 0) !== 0);
   return {
     maxInFlight: limitIn(said.maxInFlight),
-    ...(said.rateLimit && { rateLimit: { amount: Number(said.rateLimit.amount), per: { seconds: Number(said.rateLimit.per) } } }),
+    ...rateLimitIn(said.rateLimit),
     maxClaimsPerSecond: limitIn(said.maxClaimsPerS),
     maxWaiting: limitIn(said.maxWaiting),
     groupBy: said.groupBy ?? "",
@@ -141,7 +200,7 @@ function settingsIn(said: WireSettings = {}): QueueSettings {
     deadStopsOrder: said.deadStopsOrder ?? false,
     ...(said.dueOrder && { dueOrder: true }),
     retention: { seconds: 0 },
-    ...Object.fromEntries(spans.map((name) => [name, Number(said[name]) < 0 ? "off" : { seconds: Number(said[name]) }])),
+    ...spansIn(said, [...SPANS, ...SPANS_OR_OFF]),
     ...(said.maxBytes && { maxBytes: Number(said.maxBytes) }),
     defaultMaxAttempts: limitIn(said.defaultMaxAttempts),
     defaultBackoff: said.defaultRetryBackoff ? backoffIn(said.defaultRetryBackoff) : null,
@@ -166,9 +225,10 @@ export class Queues {
       ...same,
       ...Object.fromEntries(COUNTS.map((name) => [name, limitOf(name, settings[name])])),
       ...Object.fromEntries(SPANS.map((name) => [name, seconds(name, settings[name])])),
-      ...Object.fromEntries(SPANS_OR_OFF.map((name) => [name, settings[name] === "off" ? -1 : seconds(name, settings[name])])),
-      maxClaimsPerS: limitOf("maxClaimsPerSecond", maxClaimsPerSecond),
-      rateLimit: rateLimit === null ? {} : rateLimit && rateLimitOf(rateLimit),
+      ...Object.fromEntries(SPANS_OR_OFF.map((name) => [name, spanOf(name, settings[name])])),
+      // Settings that were read have both.
+      maxClaimsPerS: rateLimit ? undefined : limitOf("maxClaimsPerSecond", maxClaimsPerSecond),
+      rateLimit: rateLimitOf(rateLimit),
       maxBytes: limitOf("maxBytes", settings.maxBytes),
       defaultRetryBackoff: defaultBackoff === null ? {} : defaultBackoff && backoffOf(defaultBackoff),
       // The server treats an empty list as "unchanged".
@@ -176,6 +236,28 @@ export class Queues {
     };
     const response = await this.#caller.call<{ settings?: WireSettings }>("SetQueue", request, options);
     return settingsIn(response.settings);
+  }
+
+  /** Changes the given settings of one stage; `clear` first removes all of them. Returns all of the stage's settings. */
+  async setStage(
+    queue: string,
+    stage: string,
+    settings: StageSettings & { clear?: boolean },
+    options?: ChangeOptions,
+  ): Promise<StageSettings> {
+    checkNames(settings, [...STAGE_COUNTS, ...STAGE_SPANS, ...STAGE_SPANS_OR_OFF, ...STAGE_OTHERS]);
+    const { backoff, rateLimit, ...same } = settings;
+    const change = {
+      stage,
+      ...same,
+      ...Object.fromEntries(STAGE_COUNTS.map((name) => [name, limitOf(name, settings[name])])),
+      ...Object.fromEntries(STAGE_SPANS.map((name) => [name, seconds(name, settings[name])])),
+      ...Object.fromEntries(STAGE_SPANS_OR_OFF.map((name) => [name, spanOf(name, settings[name])])),
+      retryBackoff: backoff === null ? {} : backoff && backoffOf(backoff),
+      rateLimit: rateLimitOf(rateLimit),
+    };
+    const response = await this.#caller.call<{ settings?: WireSettings }>("SetQueue", { queue, stage: change }, options);
+    return stageIn(response.settings?.stages?.find((each) => each.stage === stage) ?? { stage });
   }
 
   /** Returns a queue's settings and task counts. */
@@ -190,6 +272,7 @@ export class Queues {
     const { settings, figures } = await this.#caller.call<Response>("GetQueue", { queue }, options);
     return {
       settings: settingsIn(settings),
+      ...(settings?.stages && { stages: Object.fromEntries(settings.stages.map((each) => [each.stage, stageIn(each)])) }),
       paused: settings?.paused ? { until: wire.dateOf(settings.pausedUntil), reason: settings.pauseReason ?? "" } : undefined,
       waiting: Number(figures?.waiting ?? 0),
       delayed: Number(figures?.delayed ?? 0),

@@ -87,14 +87,11 @@ export function backoffProblem({ initial, cap, factorPercent, jitterPercent }: w
   return jitter < 0 || jitter > 100 ? "backoff.jitter must be from 0 to 1" : undefined;
 }
 
-/** Without attempts or a cap, a policy gets the default cap. For a submit, the server applies that rule. */
-export function policyBackoffOf({
-  backoff,
-  maxAttempts,
-}: Pick<CommonOptions, "backoff" | "maxAttempts">): wire.Backoff | undefined {
+/** Without a cap, a step's policy gets the default cap. */
+export function policyBackoffOf({ backoff }: Pick<CommonOptions, "backoff">): wire.Backoff | undefined {
   if (!backoff) return undefined;
   const given = backoffOf(backoff);
-  if (maxAttempts !== undefined || given.cap) return given;
+  if (given.cap) return given;
   return { ...given, cap: Math.max(DEFAULT_BACKOFF.cap, Number(given.initial)) };
 }
 

@@ -8,10 +8,7 @@ import type { ClientOptions } from "./settings.js";
 export interface Backoff {
   /** The delay after the first failure. */
   initial: Span;
-  /**
-   * The maximum delay. If `maxAttempts` is omitted too, the default is one hour or `initial`, whichever is longer.
-   * Otherwise, it is one year.
-   */
+  /** The maximum delay. The default is one hour or `initial`, whichever is longer. */
   cap?: Span;
   /** The multiplier applied to each successive delay, from 1 to 100; default: 2. */
   factor?: number;
@@ -38,10 +35,11 @@ export interface CommonOptions {
   priority?: number | bigint;
   /**
    * The number of failures after which the task is dead (moved to the dead-letter queue); `Infinity` retries
-   * indefinitely. Default: the queue's setting, or else 25.
+   * indefinitely. Default: the setting of the stage or the queue, or else 25.
+   * A definition's value also applies to tasks that were moved to its stage.
    */
   maxAttempts?: number;
-  /** Default: the queue's setting, or else 1 second, doubling up to one hour. */
+  /** Default: the setting of the stage or the queue, or else 1 second, doubling up to one hour. */
   backoff?: Backoff;
   /** The task ends as `expired` if no worker has started it within this time after it becomes due. */
   expiresIn?: Span;

@@ -54,6 +54,7 @@ export interface Task extends Common {
   uuid: string;
   autoTargetState?: string;
   stage?: string;
+  hasDefaultAttempts?: boolean;
   submitTime?: Int64;
   updateTime?: Int64;
   startBy?: Int64;
@@ -259,9 +260,16 @@ export interface Answer {
   exceededTimeLimit?: string;
 }
 
+/** The maximum that the server applies if the task's definition declares this one; 0 declares none. */
+export function maxAttemptsOf({ maxAttempts, retryBackoff, hasDefaultAttempts }: Task, declared = 0): number {
+  // Before cluster version 11, no task is marked.
+  const isUnset = !Number(maxAttempts) && !retryBackoff;
+  return ((hasDefaultAttempts || isUnset) && declared) || Number(maxAttempts) || Infinity;
+}
+
 /** Whether a failure of the running attempt makes the task dead. */
-export function isLastAttempt({ maxAttempts, retryBackoff, failedAttempts = 0 }: Task, fallbackMaxAttempts = Infinity): boolean {
-  return Number(failedAttempts) + 1 >= (Number(maxAttempts) || (retryBackoff ? Infinity : fallbackMaxAttempts));
+export function isLastAttempt(task: Task, fallbackMaxAttempts?: number): boolean {
+  return Number(task.failedAttempts ?? 0) + 1 >= maxAttemptsOf(task, fallbackMaxAttempts);
 }
 
 /** Whether saving a step resets its task's count of failed attempts. */

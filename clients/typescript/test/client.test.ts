@@ -170,6 +170,29 @@ describe("a client", { concurrency: true }, () => {
     assert.equal((await client.queues.get("set")).paused, undefined);
   });
 
+  test("sets, reads and clears the settings of a stage", async () => {
+    const review = {
+      maxAttempts: 20,
+      backoff: { initial: { seconds: 7 }, cap: { seconds: 9 }, factor: 3, jitter: 0 },
+      claimTimeout: { seconds: 30 },
+      timeLimit: { seconds: 10 },
+      acceptableWait: "off" as const,
+      maxInFlight: 3,
+      rateLimit: { amount: 5, per: { seconds: 1 } },
+      maxWait: { seconds: 600 },
+      afterMaxWait: "lapsed",
+      releasesKey: true,
+    };
+    await client.queues.set("docs", { orderBy: ["account"] });
+    assert.deepEqual(await client.queues.setStage("docs", "review", review), review);
+    assert.deepEqual((await client.queues.get("docs")).stages, { review });
+    assert.equal((await client.queues.setStage("docs", "review", { maxAttempts: "off" })).maxAttempts, undefined);
+    assert.deepEqual(await client.queues.setStage("docs", "review", { clear: true }), {});
+    await client.limits.set("review-api", { amount: 5, queues: "docs", stage: "review" });
+    assert.equal((await client.limits.get("review-api"))?.stage, "review");
+    await client.limits.delete("review-api");
+  });
+
   test("runs one delayed task now, and never widens a cancel", async () => {
     const options = { queue: "early", delay: { hours: 1 } };
     const [first] = await client.submitMany([mail.with({ order: 1 }, options), mail.with({ order: 2 }, options)]);

@@ -211,7 +211,7 @@ test("a batch above 1,000 tasks warns once, unless the caller has chosen", async
   );
 });
 
-test("a policy without attempts or a cap gets the default cap, and no jitter", () => {
+test("a policy without a cap gets the default cap, and no jitter", () => {
   const limitsOf = (options: Parameters<typeof policyBackoffOf>[0]) => {
     const { cap = 0, jitterPercent } = policyBackoffOf(options) ?? {};
     return [Number(cap), Number(jitterPercent)];
@@ -219,7 +219,6 @@ test("a policy without attempts or a cap gets the default cap, and no jitter", (
   const initial = { seconds: 10 };
   assert.deepEqual(limitsOf({ backoff: { initial } }), [3600, 0]);
   assert.deepEqual(limitsOf({ backoff: { initial: { hours: 2 }, jitter: 0 } }), [7200, 0]);
-  assert.deepEqual(limitsOf({ backoff: { initial }, maxAttempts: 25 }), [0, 0]);
   assert.deepEqual(limitsOf({ backoff: { initial, cap: { minutes: 1 } } }), [60, 0]);
 });
 

@@ -40,7 +40,8 @@ const KINDS = [
 const program = z.strictObject({ steps: z.array(z.any()) });
 const act = corndogs.defineTask("act", { input: program, keepResult: true });
 const strict = corndogs.defineTask("strict", { input: program, keepResult: true, handlesCancel: "strict" });
-const staged = (state: string, queue?: string) => corndogs.defineTask("staged", { input: program, queue, state });
+const staged = (state: string, queue?: string, maxAttempts?: number) =>
+  corndogs.defineTask("staged", { input: program, queue, state, maxAttempts });
 const bulk = corndogs.defineTask<{ n: number; mode: string }, number>("bulk");
 const values = corndogs.defineTask("values", {
   keepResult: true,
@@ -418,7 +419,7 @@ const REQUESTS: Record<string, (request: Loose) => unknown> = {
       around: hooks.includes("around") ? around : undefined,
       onDead: hooks.includes("on_dead") ? onDead : undefined,
     });
-    if (stage) worker.handle(staged(stage, queue), doSteps);
+    if (stage) worker.handle(staged(stage, queue, max_attempts < 0 ? Infinity : max_attempts), doSteps);
     if (batch_size) worker.handleBatch(bulk, { size: batch_size, linger: { seconds: linger_s } }, doBatch);
     const options = { maxAttempts: max_attempts, timeLimit: time_limit_s && { seconds: time_limit_s } };
     for (const each of [act, strict])

@@ -492,7 +492,7 @@ def main() -> None:
         app.batch(size=wanted["batch_size"], linger=timedelta(seconds=wanted["linger_s"]))(bulk)
     if "stage" in wanted:
         app.functions.clear()
-        app.task(name="staged", queue=wanted["queue"], state=wanted["stage"])(act.function)
+        app.task(name="staged", queue=wanted["queue"], state=wanted["stage"], **options)(act.function)
     for name in wanted.get("hooks", ()):
         setattr(app, name, {"around": around, "on_dead": on_dead}[name])
     sys.modules["contract"] = sys.modules["__main__"]

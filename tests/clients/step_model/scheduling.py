@@ -45,6 +45,7 @@ class OrderingKeys(TwoQueues):
 
     def submit_all(self):
         self.trial.call("SetQueue", queue=self.trial.queue, orderBy=["account"])
+        self.trial.call("SetQueue", queue=self.trial.queue, stage={"stage": "dead", "releasesKey": True})
         self.pairs = dict(zip(self.runs[::2], self.runs[1::2], strict=True))
         for first, second in self.pairs.items():
             # A dead task gives up its key.

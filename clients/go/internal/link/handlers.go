@@ -124,7 +124,7 @@ func ConfirmStarts(tasks []*HeldTask, fallbackMaxAttempts wire.Int) {
 	var all sync.WaitGroup
 	for _, h := range tasks {
 		h.maxAttempts.Store(int64(max(fallbackMaxAttempts, 0)))
-		isSingle := fallbackMaxAttempts == 1 && h.Task.MaxAttempts == 0
+		isSingle := h.Task.MaxAttemptsWith(fallbackMaxAttempts) == 1 && h.Task.MaxAttempts != 1
 		if h.Task.ReportsHandler && !h.hasMissedSlot.Load() && (h.Task.IsReserved || isSingle || h.runningAttempt() > 0) {
 			all.Add(1)
 			go func() {

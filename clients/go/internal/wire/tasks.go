@@ -35,6 +35,19 @@ type Task struct {
 	IsReserved      bool              `json:"isReserved"`
 	Stage           string            `json:"stage"`
 	PayloadOmitted  bool              `json:"payloadOmitted"`
+
+	HasDefaultAttempts bool `json:"hasDefaultAttempts"`
+}
+
+// MaxAttemptsWith returns the maximum that the server applies if the task's function declares this one; 0 is none, or
+// unlimited.
+func (t *Task) MaxAttemptsWith(declared Int) Int {
+	// Before cluster version 11, no task is marked.
+	isUnset := t.MaxAttempts == 0 && t.RetryBackoff == nil
+	if declared > 0 && (t.HasDefaultAttempts || isUnset) {
+		return declared
+	}
+	return t.MaxAttempts
 }
 
 // Target identifies the task in a request that changes it.

@@ -6,7 +6,7 @@ from typing import Any
 
 from .._proto import schedules_pb2 as pb
 from .._protocol import scalars
-from ..looking import QueueSettings
+from ..looking import QueueSettings, StageSettings
 from ..model import RateLimit, RetryBackoff
 
 PROGRAM = "corndogs.owner"
@@ -17,20 +17,18 @@ RELEASED_PROGRAM = "program"
 _DEFAULT_CAP_S = 365 * 86_400
 
 
-def queue_differences(current: QueueSettings, declared: Mapping[str, Any]) -> Iterator[str]:
+def queue_differences(current: QueueSettings | StageSettings, declared: Mapping[str, Any]) -> Iterator[str]:
     """Yields the settings that would change, with their current values."""
     for name, new in declared.items():
         old = getattr(current, name, None)
         if new is None:
             continue
-        if name == "weights":
+        if name == "weights" and isinstance(current, QueueSettings):
             old = {group: current.weights.get(group, 1) for group in new}
         elif name == "order_by":
             new = tuple(filter(None, [new] if isinstance(new, str) else new))
         if _comparable(name, old) != _comparable(name, new):
             yield f"{name}={new} (now {old or 'unset'})"
-    if declared.get("rate_limit") and current.max_claims_per_s and "max_claims_per_s" not in declared:
-        yield f"max_claims_per_s=0 (now {current.max_claims_per_s})"
 
 
 def _comparable(name: str, value: Any) -> Any:

@@ -21,6 +21,12 @@ from .contexts import InsideAround, as_async, call_within
 from .registry import Registry
 
 
+def declared_attempts(function: TaskFunction[Any, Any]) -> int:
+    """Returns the max_attempts that a function declares, or 0. Unlimited attempts are therefore a large number."""
+    attempts = function._options.max_attempts
+    return 0 if isinstance(attempts, DefaultAttempts) else scalars.max_attempts(attempts) or 2**32 - 1
+
+
 class FunctionHandler(Dispatcher):
     """The handler for all of an app's tasks. Coroutine functions run in the event loop, and others in threads."""
 
@@ -49,9 +55,7 @@ class FunctionHandler(Dispatcher):
                 function.is_coroutine,
                 function.time_limit or (self._time_limit if function._inherits_time_limit else None),
                 None if declared.retry_backoff is DEFAULT_BACKOFF else declared.retry_backoff,
-                0
-                if isinstance(declared.max_attempts, DefaultAttempts)
-                else scalars.max_attempts(declared.max_attempts),
+                declared_attempts(function),
                 self._batch_policy(function) if isinstance(function, BatchFunction) else None,
                 on_dead=self._on_dead,
                 handles_cancel=function.handles_cancel,

@@ -32,7 +32,7 @@ from ..job import Dead, Done, Gather, Job, Move, Next, Retry
 from ..model import Part, Submit, Task
 from . import django_testing
 from .contexts import InsideAround, Manager, as_async, result_in
-from .function_handler import checked
+from .function_handler import checked, declared_attempts
 from .in_place_steps import InPlaceMessaging
 from .key_users import KeyUsers
 from .registry import DEFAULT_STATE, Registry
@@ -211,10 +211,13 @@ class InPlace:
         request = moves.request(replace(task, current_state=f"{task.stage}-working"), move, self._codec)
         priority = task.priority if move.priority is None else move.priority
         moved = replace(task, stage=move.state, payload=request.payload or task.payload, priority=priority)
-        if rests := self._app.function_of_stage(moved) is None:
+        if (function := self._app.function_of_stage(moved)) is None:
             moved = replace(moved, current_state=move.state)
+        elif moved.stage != task.stage:
+            submitted = self._requests[task.uuid].max_attempts
+            moved = replace(moved, max_attempts=declared_attempts(function) or submitted)
         self.tasks[self.tasks.index(task)] = moved
-        timeline.move(entry, moved, journal.names.read_signals, rests)
+        timeline.move(entry, moved, journal.names.read_signals, rests=function is None)
 
     def _function(self, task: Task) -> TaskFunction[Any, Any] | None:
         return self._app.function_of_stage(task) or self._app.functions.get(task.metadata.get(wire.FUNCTION, ""))

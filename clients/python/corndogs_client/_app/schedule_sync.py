@@ -10,7 +10,7 @@ from .._protocol.wire import FUNCTION
 from .._runtime.event_loops import run_blocking
 from ..app import OWNER, App, Every
 from ..errors import InvalidArgument
-from ..looking import Schedule
+from ..looking import QueueSettings, Schedule, StageSettings
 from ..model import Submit
 from .differences import PROGRAM, RELEASED_PROGRAM, queue_differences, schedule_differences
 
@@ -39,6 +39,7 @@ def put(app: App, *, is_tried: bool = False, takes_over: bool = False) -> Iterat
         )
     checked = _check(app)
     yield from _put_queues(app, is_tried)
+    yield from _put_stages(app, is_tried)
     for every in app.schedules.values():
         there.pop(every.name, None)
         zone = every.time_zone or "UTC"
@@ -60,11 +61,30 @@ def put(app: App, *, is_tried: bool = False, takes_over: bool = False) -> Iterat
 def _put_queues(app: App, is_tried: bool) -> Iterator[str]:
     for queue, settings in app.queues.items():
         if settings and is_tried:
-            changes = ", ".join(queue_differences(app.client.queues.get(queue).settings, settings))
-            yield f"would set queue {queue}: {changes}" if changes else f"unchanged queue {queue}"
+            yield _preview_settings(f"queue {queue}", app.client.queues.get(queue).settings, settings)
         elif settings:
             app.client.queues.set(queue, **settings)
-            yield f"queue {queue}: " + ", ".join(f"{name}={value}" for name, value in settings.items())
+            yield _describe_settings(f"queue {queue}", settings)
+
+
+def _put_stages(app: App, is_tried: bool) -> Iterator[str]:
+    for (queue, stage), settings in app.stages.items():
+        subject = f"stage {stage} of queue {queue}"
+        if settings and is_tried:
+            current = {each.stage: each for each in app.client.queues.get(queue).settings.stages}
+            yield _preview_settings(subject, current.get(stage, StageSettings(stage=stage)), settings)
+        elif settings:
+            app.client.queues.set_stage(queue, stage, **settings)
+            yield _describe_settings(subject, settings)
+
+
+def _preview_settings(subject: str, current: QueueSettings | StageSettings, declared: Mapping[str, Any]) -> str:
+    changes = ", ".join(queue_differences(current, declared))
+    return f"would set {subject}: {changes}" if changes else f"unchanged {subject}"
+
+
+def _describe_settings(subject: str, declared: Mapping[str, Any]) -> str:
+    return f"{subject}: " + ", ".join(f"{name}={value}" for name, value in declared.items())
 
 
 def _preview(app: App, every: Every, wanted: pb.Schedule) -> str:

@@ -1,4 +1,4 @@
-"""Converts queue settings to requests."""
+"""Converts the settings of queues and stages to requests."""
 
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
@@ -17,6 +17,7 @@ _DURATIONS = (
     "acceptable_wait",
     "time_limit",
 )
+_STAGE_DURATIONS = ("claim_timeout", "time_limit", "acceptable_wait", "max_wait")
 
 
 class QueueOptions(TypedDict, total=False):
@@ -49,6 +50,21 @@ class QueueOptions(TypedDict, total=False):
     pause_reason: str
 
 
+class StageOptions(TypedDict, total=False):
+    """The settings of a stage, as `Queues.set_stage` takes them."""
+
+    max_attempts: int
+    retry_backoff: RetryBackoff
+    claim_timeout: timedelta
+    time_limit: timedelta
+    max_in_flight: int
+    rate_limit: RateLimit
+    acceptable_wait: timedelta
+    max_wait: timedelta
+    after_max_wait: str
+    releases_key: bool
+
+
 def request(
     queue: str,
     *,
@@ -79,6 +95,21 @@ def request(
         **spans,
         **without_none(paused=paused, **others),
     )
+
+
+def stage_request(queue: str, stage: str, clear: bool, settings: StageOptions) -> queues_pb2.SetQueueRequest:
+    """Builds a request that changes the settings of a stage that are not None."""
+    if unknown := settings.keys() - StageOptions.__optional_keys__:
+        raise TypeError(f"{min(unknown)}: not a setting of a stage")
+    fields = without_none(**settings)
+    for name in fields.keys() & _STAGE_DURATIONS:
+        scalars.check_duration(name, fields[name])
+        fields[name] = scalars.seconds(fields[name])
+    if "retry_backoff" in fields:
+        fields["retry_backoff"] = fields["retry_backoff"]._to_message()
+    if "rate_limit" in fields:
+        fields["rate_limit"] = _rate_limit(fields["rate_limit"])
+    return queues_pb2.SetQueueRequest(queue=queue, stage=queues_pb2.SetStage(stage=stage, clear=clear, **fields))
 
 
 def _rate_limit(limit: RateLimit) -> queues_pb2.RateLimit:

@@ -113,6 +113,13 @@ def task(
     return cast(Task, made)
 
 
+def max_attempts(message: pb.Task, declared: int) -> int:
+    """Returns the maximum that the server applies if a task's function declares this one; 0 is none, or unlimited."""
+    # Before cluster version 11, no task is marked.
+    is_unset = not message.max_attempts and not message.HasField("retry_backoff")
+    return declared if declared and (message.has_default_attempts or is_unset) else message.max_attempts
+
+
 def _dict(fields: Mapping[str, T]) -> dict[str, T]:
     """Copies a protobuf map. `dict()` takes several times as long."""
     return {key: fields[key] for key in fields} if fields else {}

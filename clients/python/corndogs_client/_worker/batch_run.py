@@ -50,11 +50,11 @@ class BatchRun:
         items = self._decode()
         self._tasks = list(items)
         jobs = [
-            Job(held.task, item, held.cancelled, held.report, held.spend, _no_steps, held.policy.max_attempts)
+            Job(held.task, item, held.cancelled, held.report, held.spend, _no_steps, held.max_attempts)
             for held, item in items.items()
         ]
         job_context.set_current_batch(
-            Job(first.task, None, self._cancelled, self._report, self._spend, _no_steps, first.policy.max_attempts),
+            Job(first.task, None, self._cancelled, self._report, self._spend, _no_steps, first.max_attempts),
             jobs,
         )
         job_context.running.update((first, self._cancelled))
@@ -92,7 +92,7 @@ class BatchRun:
     def _fail_all(self, error: BaseException) -> None:
         if self._cancelled.is_requested or not self._tasks:
             return
-        outcomes.log_failure(f"batch of {len(self._tasks)} with {self._tasks[0]}", self._tasks[0].task, error)
+        outcomes.log_failure(f"batch of {len(self._tasks)} with {self._tasks[0]}", self._tasks[0], error)
         # Which task is to blame shows once each runs alone.
         is_ambiguous = isinstance(error, Dead) and len(self._tasks) > 1
         failure = outcomes.Failure(RuntimeError(str(error)) if is_ambiguous else error)

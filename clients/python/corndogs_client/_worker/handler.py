@@ -199,9 +199,7 @@ class Handler(Generic[T]):
 
     def _job(self, held: HeldTask) -> Job[T]:
         payload = self._codec.decode(held.task.payload)
-        return Job(
-            held.task, payload, held.cancelled, held.report, held.spend, held.open_journal, held.policy.max_attempts
-        )
+        return Job(held.task, payload, held.cancelled, held.report, held.spend, held.open_journal, held.max_attempts)
 
     def cancel(self, held: HeldTask) -> None:
         """Asks the function to stop: cancels a coroutine, or sets `cancelled` on the job of a thread."""

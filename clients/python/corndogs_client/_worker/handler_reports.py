@@ -65,7 +65,7 @@ class HandlerReports:
 
     def needs_confirmation(self, held: HeldTask) -> bool:
         message, policy = held.message, held.policy
-        is_single = policy.at_most_once or (policy.max_attempts == 1 and not message.max_attempts)
+        is_single = policy.at_most_once or (held.max_attempts == 1 and message.max_attempts != 1)
         return message.reports_handler and (message.is_reserved or is_single or self._running_attempt(held) > 0)
 
     async def confirm_start(self, held: HeldTask) -> float | None:

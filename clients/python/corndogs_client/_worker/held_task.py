@@ -109,6 +109,7 @@ class HeldTask:
         self.message = message
         self.task = wire.task(message)
         self.policy = policy(self.task)
+        self.max_attempts = wire.max_attempts(message, self.policy.max_attempts)
         self.batch: BatchPolicy | None = None
         """None if it runs alone."""
         self.state = State.LOADING
@@ -166,7 +167,7 @@ class HeldTask:
             if self.began:
                 report.run_time_us = math.ceil(((self.ended or event_loops.now()) - self.began) * 1e6)
             if state != pb.HANDLER_STATE_ENDED:
-                report.fallback_max_attempts = max(self.policy.max_attempts, 0)
+                report.fallback_max_attempts = self.policy.max_attempts
                 report.at_most_once = self.policy.at_most_once
 
     def add_report(self, act: pb.WorkAct) -> None:

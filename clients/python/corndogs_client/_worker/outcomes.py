@@ -113,7 +113,7 @@ def failed(held: HeldTask, error: BaseException) -> pb.WorkAct:
         return pb.WorkAct(
             release=pb.ReleaseTaskRequest(uuid=task.uuid, attempt=task.attempt, cause=error.cause, message=text)
         )
-    log_failure(str(held), task, error)
+    log_failure(str(held), held, error)
     return Failure(error).of(held)
 
 
@@ -196,10 +196,10 @@ def _is_step_error(error: BaseException) -> bool:
     return any(isinstance(each, StepError) for each in (error, *leaves(error)))
 
 
-def log_failure(name: str, task: Task, why: BaseException) -> None:
+def log_failure(name: str, held: HeldTask, why: BaseException) -> None:
     """Logs a failure. Reports it to Sentry too, unless the handler has asked for a retry and gets one."""
-    attempt = task.attempt
-    if not isinstance(why, Retry) or (why.counts and 0 < task.max_attempts <= task.failed_attempts + 1):
+    task, attempt = held.task, held.task.attempt
+    if not isinstance(why, Retry) or (why.counts and 0 < held.max_attempts <= task.failed_attempts + 1):
         sentry.capture(task, _trim_traceback((why.__cause__ or why) if isinstance(why, Retry | Dead) else why))
     if isinstance(why, Retry | Dead):
         level = logging.WARNING if isinstance(why, Retry) and not why.counts else logging.INFO
@@ -230,18 +230,19 @@ def _trim_traceback(error: BaseException) -> BaseException:
 
 
 def _fallback_backoff(held: HeldTask) -> queues_pb2.RetryBackoff | None:
-    """Returns the backoff that the user chose. An empty one selects the server's default, and None no delay."""
+    """Returns the backoff that the user chose. An empty one means no choice, and None asks for no delay."""
     chosen = held.policy.backoff
     if isinstance(chosen, RetryBackoff):
         return chosen._to_message()
-    if chosen is None or held.task.retry_backoff is not None:
+    has_backoff = held.task.retry_backoff is not None
+    if chosen is None or (has_backoff and not held.message.has_default_backoff):
         return queues_pb2.RetryBackoff()
     try:
         delay_s = _seconds(chosen(held.message.failed_attempts + 1))
     except Exception:
         log.exception("the worker's `backoff` function failed; retrying the task in one minute")
         delay_s = 60
-    return queues_pb2.RetryBackoff(initial=delay_s, factor_percent=100) if delay_s > 0 else None
+    return queues_pb2.RetryBackoff(initial=max(delay_s, 1), factor_percent=100) if delay_s > 0 or has_backoff else None
 
 
 def _seconds(delay: timedelta) -> int:

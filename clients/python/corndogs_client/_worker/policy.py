@@ -27,7 +27,7 @@ class BatchPolicy:
 
 @dataclass(frozen=True)
 class Policy:
-    """The options of one function. `backoff` and `max_attempts` apply to tasks that have none of their own."""
+    """The options of one function. `backoff` and `max_attempts` replace a task's unset or default values."""
 
     is_coroutine: bool = False
     time_limit: timedelta | None = None

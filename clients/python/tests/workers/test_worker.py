@@ -225,12 +225,13 @@ def test_a_tasks_own_backoff_goes_before_the_workers(server):
     drive(address(server), script)
 
 
-def test_a_task_without_a_backoff_takes_the_workers(server):
+@pytest.mark.parametrize("own", [{"retry_backoff": None}, {}])
+def test_a_task_without_an_explicit_backoff_takes_the_workers(server, own):
     async def script(client):
         async def handler(job):
             raise RuntimeError("ü" * 1024)
 
-        task = await client.submit(Submit("q", retry_backoff=None))
+        task = await client.submit(Submit("q", **own))
         # A year is the longest delay that the server accepts.
         async with running(Worker(client, "q", handler, backoff=lambda attempt: timedelta(days=3650))):
             back = await until(lambda: failed(client, task), "the failure")
@@ -520,9 +521,10 @@ def test_gather_works_without_a_stream(server):
         drive(gate.address, script)
 
 
-def test_a_functions_backoff_applies_to_a_task_without_one(app):
+@pytest.mark.parametrize("own", [{"retry_backoff": None}, {}])
+def test_a_functions_backoff_applies_to_a_task_without_an_explicit_one(app, own):
     app.task(name="divide", backoff=RetryBackoff(600 * SECOND))(lambda: 1 / 0)
-    task = app.client.submit(Submit(app.name, {}, retry_backoff=None))
+    task = app.client.submit(Submit(app.name, {}, **own))
     with app.working():
         back = eventually(lambda: failed(app.aclient, task))
     assert back.not_before == back.update_time + 600 * SECOND

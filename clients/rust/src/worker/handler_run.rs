@@ -30,15 +30,22 @@ pub struct HandlerRun {
     pub is_abandoned: AtomicBool,
     /// Whether the handler was still running at the end of the longest hold.
     pub has_outlived_hold: AtomicBool,
+    /// The worker's maximum attempts, if the server applies them instead of the task's.
+    pub applied_max_attempts: Option<i64>,
     ended: OnceLock<Instant>,
     max_attempts: i64,
 }
 
 impl HandlerRun {
     pub fn new(task: &proto::Task, max_attempts: i64) -> Self {
+        // Before cluster version 11, no task is marked.
+        let is_unset = task.max_attempts == 0 && task.retry_backoff.is_none();
+        let applies = max_attempts > 0 && (task.has_default_attempts || is_unset);
+        let is_single = applies && max_attempts == 1 && task.max_attempts != 1;
         Self {
             is_reported: task.reports_handler,
-            is_reserved: task.is_reserved || (max_attempts == 1 && task.max_attempts == 0),
+            is_reserved: task.is_reserved || is_single,
+            applied_max_attempts: applies.then_some(max_attempts),
             max_attempts,
             ..Self::default()
         }

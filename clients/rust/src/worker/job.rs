@@ -45,6 +45,8 @@ pub struct Job {
     pub(super) progress: Arc<watch::Sender<Option<Progress>>>,
     pub(super) used: Usage,
     pub(super) options: StepOptions,
+    /// The task's, unless the worker's replace them.
+    pub(super) max_attempts: i64,
     pub(super) log: Option<SharedLog>,
     pub(super) exceeded_limit: Arc<OnceLock<Duration>>,
     pub(crate) journal: Arc<Journal>,
@@ -57,6 +59,7 @@ impl Job {
             progress: Arc::default(),
             used: Usage::default(),
             options: StepOptions::default(),
+            max_attempts: journal.task.max_attempts,
             log: None,
             exceeded_limit: Arc::default(),
             journal: Arc::new(journal),
@@ -66,11 +69,8 @@ impl Job {
     /// Whether a failure now would make the task dead. Unlike [`Task::attempt`], this counts only failures.
     #[must_use]
     pub fn is_last_attempt(&self) -> bool {
-        let max_attempts = match self.task.max_attempts {
-            0 if self.task.retry_backoff.is_none() => self.options.fallback_max_attempts,
-            own => own,
-        };
-        (1..=self.failures() + 1).contains(&max_attempts) || self.journal.replays_last_attempt()
+        (1..=self.failures() + 1).contains(&self.max_attempts)
+            || self.journal.replays_last_attempt()
     }
 
     /// The server's count of failures, which a saved step resets.

@@ -236,16 +236,16 @@ impl Worker {
         self
     }
 
-    /// The retry delay after a handler fails, panics, or requests a retry without specifying a delay. It applies only
-    /// to tasks that have no backoff of their own. Zero means that the task can be claimed again immediately. By
-    /// default, the server applies an exponential backoff.
+    /// The retry delay after a handler fails, panics, or requests a retry without specifying a delay. It applies like
+    /// [`Self::max_attempts`]. Zero retries immediately only if the submit's backoff is `None`. By default, the server
+    /// applies an exponential backoff.
     pub fn retry_delay(mut self, delay: Duration) -> Self {
         self.settings.retry_delay = Some(delay);
         self
     }
 
-    /// How many attempts may fail before a task is dead, if neither its submit nor its queue specified a maximum or a
-    /// backoff.
+    /// How many attempts may fail before a task is dead, unless its stage or its queue specifies a maximum, or its
+    /// submit does and it has not moved since. [`u32::MAX`] is practically unlimited.
     pub fn max_attempts(mut self, attempts: u32) -> Self {
         self.settings.max_attempts = attempts;
         self

@@ -90,6 +90,24 @@ async fn queue_defaults_are_set_read_and_removed() {
 }
 
 #[tokio::test]
+async fn stage_settings_are_set_read_and_cleared() {
+    let cluster = Cluster::start(1).await;
+    let client = cluster.client();
+    let review = corndogs_client::StageChange::of("docs", "review");
+    let change = review.clone().max_attempts(20).max_wait(MINUTE * 2);
+    let settings = client.set_stage(change.time_limit(MINUTE)).await.unwrap();
+    let read = &settings.stages[0];
+    let values = [read.max_attempts, read.max_wait, read.time_limit];
+    assert_eq!((read.stage.as_str(), values), ("review", [20, 120, 60]));
+    let settings = client.set_stage(review.clear()).await.unwrap();
+    assert!(settings.stages.is_empty());
+    let api = Limit::new("api").queues(["docs"]).stage("review");
+    client.set_limit(api.amount(5)).await.unwrap();
+    let limits = client.limits("api", 0).await.unwrap().limits;
+    assert_eq!(limits[0].stage, "review");
+}
+
+#[tokio::test]
 async fn queues_take_turns_and_orders_and_pauses() {
     let cluster = Cluster::start(1).await;
     let client = cluster.client();

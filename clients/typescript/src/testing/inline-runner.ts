@@ -182,7 +182,9 @@ export class InlineRunner implements TaskHost {
     const { task, submit, clock, values } = current;
     const keepsSteps = stage === task.stage;
     Object.assign(task, { stage, currentState: stage, payload: payload ?? task.payload, priority: priority ?? task.priority });
-    if (!this.#worker.handlers.ofStage(task)) return undefined;
+    const registration = this.#worker.handlers.ofStage(task);
+    if (!registration) return undefined;
+    if (!keepsSteps) task.maxAttempts = registration.fallback?.fallbackMaxAttempts ?? submit.maxAttempts;
     Object.assign(task, { currentState: `${stage}-working`, attempt: Number(task.attempt) + 1, notBefore: undefined });
     const next = new InlineTask(submit, clock, this, task);
     if (keepsSteps) Object.assign(next, { values });

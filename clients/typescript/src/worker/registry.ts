@@ -86,7 +86,9 @@ export class Handlers {
       throw new TypeError("handle: expected a definition returned by defineTask, and a function");
     const { aliases = [], timeLimit, backoff, maxAttempts = 0 } = definition.options;
     const timeLimitMs = timeLimit === undefined ? this.#timeLimitMs : timeLimitOf(timeLimit);
-    const fallbackMaxAttempts = Number.isSafeInteger(maxAttempts) && maxAttempts > 0 ? maxAttempts : undefined;
+    // The protocol's 0 declares nothing, so unlimited attempts are a large number.
+    const declared = Math.min(maxAttempts, 2 ** 32 - 1);
+    const fallbackMaxAttempts = Number.isSafeInteger(declared) && declared > 0 ? declared : undefined;
     const fallback = backoff || maxAttempts ? { fallbackBackoff: backoff && backoffOf(backoff), fallbackMaxAttempts } : undefined;
     const registration = { definition, handler, timeLimitMs, batch, fallback };
     const others = [...this.#byName.values()].map((each) => each.definition);

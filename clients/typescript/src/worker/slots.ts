@@ -18,6 +18,7 @@ import {
   slotDeadline,
   take,
 } from "../link/messages.js";
+import * as wire from "../wire.js";
 import { HandlerCall, type WorkerContext } from "./handler.js";
 import type { BatchRule } from "./registry.js";
 
@@ -190,9 +191,8 @@ export class Slots {
   /** The link thread withdraws the tasks that may not start. */
   #confirmStarts(tasks: HeldTask[]): Promise<void> | undefined {
     const maxAttempts = (tasks[0] && this.#context.handlers.lookUp(tasks[0].task)?.fallback?.fallbackMaxAttempts) ?? 0;
-    const reserved = tasks.filter(
-      ({ task }) => task.isReserved || (task.reportsHandler && maxAttempts === 1 && !task.maxAttempts),
-    );
+    const isSingle = (task: wire.Task) => wire.maxAttemptsOf(task, maxAttempts) === 1 && Number(task.maxAttempts) !== 1;
+    const reserved = tasks.filter(({ task }) => task.isReserved || (task.reportsHandler && isSingle(task)));
     if (reserved.length === 0) return undefined;
     const ids = reserved.map(({ id }) => id);
     return this.#context.confirmStarts(ids, maxAttempts);

@@ -338,16 +338,19 @@ func work(client *corndogs.Client, asked request) {
 		asked.Functions = []string{"bulk"}
 		bulkTask.HandleBatch(worker, corndogs.Batch{Size: asked.BatchSize, Linger: asked.Linger.span()}, bulk)
 	}
+	declared := []corndogs.Option{corndogs.TimeLimit(asked.TimeLimit.span())}
+	if asked.MaxAttempts != 0 {
+		declared = append(declared, corndogs.MaxAttempts(asked.MaxAttempts))
+	}
 	if asked.Stage != "" {
 		asked.Functions = []string{"staged"}
-		corndogs.NewFunc[steps, any]("staged", corndogs.Queue(asked.Queue), corndogs.InState(asked.Stage)).Handle(worker, act)
+		corndogs.NewFunc[steps, any]("staged", append(declared, corndogs.Queue(asked.Queue), corndogs.InState(asked.Stage))...).Handle(worker, act)
 	}
-	limit, attempts := corndogs.TimeLimit(asked.TimeLimit.span()), corndogs.MaxAttempts(cmp.Or(asked.MaxAttempts, corndogs.Unlimited))
 	if slices.Contains(asked.Functions, "strict") {
-		corndogs.NewFunc[steps, any]("strict", limit, attempts, corndogs.HandlesCancelStrictly()).Handle(worker, act)
+		corndogs.NewFunc[steps, any]("strict", append(declared, corndogs.HandlesCancelStrictly())...).Handle(worker, act)
 	}
 	if asked.Functions == nil || slices.Contains(asked.Functions, "act") {
-		corndogs.NewFunc[steps, any]("act", limit, attempts).Handle(worker, act)
+		corndogs.NewFunc[steps, any]("act", declared...).Handle(worker, act)
 	}
 	if asked.Functions == nil || slices.Contains(asked.Functions, "values") {
 		valuesTask.Handle(worker, tell)

@@ -252,5 +252,6 @@ fn delay(retry: StepRetry, failures: i64) -> Duration {
     let backoff = retry.backoff.map_or(STEP_BACKOFF, RetryBackoff::from);
     let growth = (f64::from(backoff.factor_percent) / 100.0).powf((failures - 1) as f64);
     let seconds = (backoff.initial.as_secs_f64() * growth).min(MAX_RETRY_S as f64);
-    Duration::from_secs_f64(seconds).min(backoff.cap.unwrap_or(Duration::MAX))
+    let default_cap = backoff.initial.max(Duration::from_secs(3600));
+    Duration::from_secs_f64(seconds).min(backoff.cap.unwrap_or(default_cap))
 }

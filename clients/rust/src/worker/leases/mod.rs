@@ -87,6 +87,7 @@ impl HeldTask {
                     fallback_max_attempts: session.settings.max_attempts.into(),
                     ..StepOptions::default()
                 },
+                max_attempts: run.applied_max_attempts.unwrap_or(task.max_attempts),
                 log: session.logs.open(&task),
                 exceeded_limit: run.exceeded_limit.clone(),
                 journal: Arc::new(Journal::new(store, task.clone(), session.stopping.clone())),

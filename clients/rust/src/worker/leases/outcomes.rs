@@ -236,7 +236,7 @@ impl HeldTask {
         request.fallback_backoff = match fallback_delay.or(self.session.settings.retry_delay) {
             _ if request.retry_after != 0 => None,
             None => Some(RetryBackoff::default()),
-            Some(Duration::ZERO) => None,
+            Some(Duration::ZERO) if self.task.retry_backoff.is_none() => None,
             Some(delay) => Some(RetryBackoff {
                 initial: to_s(delay).min(MAX_RETRY_S),
                 factor_percent: 100,

@@ -54,6 +54,9 @@ module Corndogs
         @fields.dig("overrun", "timeLimit").to_i if @fields.dig("overrun", "attempt").to_i == attempt
       end
 
+      # The gem's default must not replace the producer's.
+      def fallback = @fields["maxAttempts"].to_i.zero? ? { fallbackMaxAttempts: Submits::MAX_ATTEMPTS } : {}
+
       def last_attempt? = @fields["maxAttempts"].to_i.between?(1, failed_attempts + 1)
       def lease_expired? = @fields["isLeaseExpired"] == true
 

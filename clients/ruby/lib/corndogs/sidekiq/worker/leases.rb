@@ -111,7 +111,7 @@ module Corndogs
       def extend_lease(lease, **report)
         report[:isStopping] = true if @stopping
         sent_at = Clock.now
-        request = lease.target(fallbackMaxAttempts: Submits::MAX_ATTEMPTS, **report).update(timeout: @duration, omitPayload: true)
+        request = lease.target(**lease.task.fallback, **report).update(timeout: @duration, omitPayload: true)
         fields = Sidekiq.cluster.call("ExtendTask", request, retry_for: @interval, headers:)["task"] or return lose(lease)
         lease.extended_at = sent_at
         Task.new(fields)

@@ -94,7 +94,7 @@ module Corndogs
       def fail_task(...) = call("FailTask", failure(...)).key?("task")
 
       def failure(lease, error, **fields)
-        policy = fields.key?(:retryAt) ? {} : { fallbackBackoff: {}, fallbackMaxAttempts: Submits::MAX_ATTEMPTS }
+        policy = fields.key?(:retryAt) ? {} : { fallbackBackoff: {}, **lease.task.fallback }
         lease.target.update(Report.failure(error), policy, fields)
       end
 
