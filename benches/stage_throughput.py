@@ -30,7 +30,8 @@ SERVICE = "/corndogs.v1alpha1.CorndogsService/"
 STREAM_SLOTS, PLAIN_WORKERS, ACCOUNTS = 64, 8, 200
 # The last state is where tasks rest; an empty one completes them.
 PIPELINES = {"one stage": ["new", ""], "two stages": ["new", "paid", ""], "two, and a resting state": ["new", "paid", "shipped"]}
-LIMITS: dict[str, dict[str, Any]] = {"none": {}, "concurrency": {"max_in_flight": 32}, "ordering key": {"order_by": ["account"]}}
+ORDERED = {"order_by": ["account"], "stage": {"stage": "shipped", "releases_key": True}}
+LIMITS: dict[str, dict[str, Any]] = {"none": {}, "concurrency": {"max_in_flight": 32}, "ordering key": ORDERED}
 
 
 class Trial:

@@ -76,7 +76,8 @@ class Application(ExitStack):
         return self.ledger
 
     def configure(self) -> None:
-        settings = {"concurrency": {"maxInFlight": CONCURRENCY_LIMIT}, "order": {"orderBy": ["key"]}}
+        ordered = {"orderBy": ["key"], "stage": {"stage": "dead", "releasesKey": True}}
+        settings = {"concurrency": {"maxInFlight": CONCURRENCY_LIMIT}, "order": ordered}
         limits = {"rate-limit": {"amount": 1000, "per": 3600}, "keyed-concurrency": {"amount": 1, "by": ["key"]}}
         for feature in self.plan.features & set(settings):
             self.call("SetQueue", queue=self.queue, **settings[feature])

@@ -139,7 +139,15 @@ async fn set_limit(api: &mut Api, queue: &str, kind: LimitKind) {
             settings.group_by = Some("account".into());
             settings.max_in_flight_per_group = Some(1);
         }
-        LimitKind::OrderingKey => settings.order_by = vec!["account".into()],
+        LimitKind::OrderingKey => {
+            settings.order_by = vec!["account".into()];
+            let resting = SetStage {
+                stage: "resting".into(),
+                releases_key: Some(true),
+                ..Default::default()
+            };
+            settings.stage = Some(resting);
+        }
         LimitKind::RateLimit => settings.rate_limit = Some(RateLimit { amount: 2, per: 1 }),
         LimitKind::Named | LimitKind::NamedByKey => {
             let by = matches!(kind, LimitKind::NamedByKey).then(|| "account".to_owned());

@@ -64,6 +64,37 @@ async fn reasons_name_key_holders_and_paused_functions() {
 }
 
 #[tokio::test]
+async fn key_behind_a_dead_or_resting_task_names_the_holder_and_the_remedy() {
+    let mut clock = TestClock::new();
+    let server = Server::start_with(|setup| clock.apply_to(setup)).await;
+    let api = &mut server.api().await;
+    let command = "corndogs queue set shipped --stage shipped --releases-key";
+    for (state, remedy) in [("dead", "requeue or cancel it"), ("shipped", command)] {
+        set_queue(api, json!({"queue": state, "order_by": ["org"]})).await;
+        api.submit(task(state, "org=a")).await.unwrap();
+        let holder = api.claim(claim(state)).await.unwrap().unwrap().uuid;
+        let update: UpdateTaskRequest =
+            message(json!({"uuid": holder, "attempt": 1, "new_state": state}));
+        api.client.update_task(update).await.unwrap();
+
+        let reason = reasons(api, task(state, "org=a")).await.remove(0);
+        assert_eq!(reason.uuids, std::slice::from_ref(&holder));
+        assert!(reason.text.contains(remedy), "{}", reason.text);
+
+        clock.advance_s(120);
+        let request: GetOverviewRequest = message(json!({"with_incidents": true}));
+        let incident = wait_until("the incident of the held key", async || {
+            let found = api.client.get_overview(request.clone()).await.unwrap();
+            let mut incidents = found.into_inner().incidents.into_iter();
+            incidents.find(|it| it.kind == "stuck" && it.subject == holder)
+        })
+        .await;
+        assert_eq!(incident.tasks, 1);
+        assert!(incident.text.contains(remedy), "{}", incident.text);
+    }
+}
+
+#[tokio::test]
 async fn late_queues_count_only_the_tasks_that_are_blocked() {
     let mut clock = TestClock::new();
     let server = Server::start_with(|setup| clock.apply_to(setup)).await;

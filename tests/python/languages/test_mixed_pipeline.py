@@ -156,8 +156,7 @@ def test_limited_and_ordered_pipeline_keeps_its_guarantees_through_leader_kills(
     for account in range(ACCOUNTS):
         own = [stages for order, stages in enumerate(orders) if shop.accounts[order] == account]
         assert peak_concurrency(own) == 1, f"account {account} had concurrent handlers"
-        for stage, state in enumerate(STATES):
-            assert are_sequential([stages[stage] for stages in own]), f"account {account} is out of order in {state}"
+        assert are_sequential([handler for stages in own for handler in stages]), f"account {account} is out of order"
     peak = peak_concurrency(orders)
     assert 1 < peak <= LIMIT
 

@@ -233,9 +233,7 @@ impl Cascade {
         budget: &mut PayloadBudget,
     ) -> Result<(), StoreError> {
         loop {
-            while let Some(lane_move) = self.lane_moves.pop_front() {
-                lane_move.record(store)?;
-            }
+            ordering::record_all(store, &mut self.lane_moves)?;
             while let Some(task) = self.due.pop_front() {
                 due_order::record(store, task)?;
             }

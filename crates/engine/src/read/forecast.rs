@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::now::Now;
 use crate::proto::durable::{Complete, Submit, Target, command::Kind};
 use crate::queue::base::lookup::Lookup;
-use crate::queue::limits::{grouping, queue_limits};
+use crate::queue::limits::{grouping, ordering, queue_limits};
 use crate::queue::steps::save::find_recipient;
 use crate::queue::workflows::links;
 use crate::store::claim_wakeups::Lane;
@@ -248,7 +248,9 @@ impl<'a, V: View> Forecast<'a, V> {
                 _ => controls.group_limit(&task.queue) < u64::MAX,
             };
             is_limited |= is_concurrency;
-            if is_concurrency && view.ledger().usage().get(&scope, key).waiting > 0 {
+            let is_kept = matches!(scope, UsageScope::Order(_))
+                && moved_to.is_some_and(|stage| ordering::keeps_key(view, &task.queue, stage));
+            if is_concurrency && !is_kept && view.ledger().usage().get(&scope, key).waiting > 0 {
                 let lane = match limit {
                     Some(limit) if depth > 0 || limit.has_stage() => {
                         let first = view.first_at_key(limit, key, &|_, _| true)?;

@@ -1,12 +1,13 @@
 //! Explains why a task is waiting.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use uuid::Uuid;
 
 use super::limit_usage::LimitUsage;
 use super::list::{self, Order, Scope, Search};
-use super::{joins, limit_usage as limits_by_key};
+use super::{held_keys, joins, limit_usage as limits_by_key};
 use crate::now::Now;
 use crate::proto::durable::{Filter, Hold};
 use crate::queue::TaskRow;
@@ -14,16 +15,14 @@ use crate::queue::handlers::holds;
 use crate::queue::limits::queue_limits;
 use crate::store::controls::UsageScope;
 use crate::store::rows::{Direction, Status, Statuses, Task, TaskCondition, group_key};
-use crate::store::stats::Event;
 use crate::store::{StoreError, View, limit_capacity, usage};
 
 /// The maximum number of tasks that are counted ahead of a task.
 pub const MAX_COUNTED_AHEAD: u64 = 1000;
-const HOUR_NS: i64 = 3_600_000_000_000;
 
 /// The maximum number of unfinished parts that are listed.
 const MAX_LISTED_PARTS: usize = 3;
-/// How much is searched for the holder of an ordering key, which has no index.
+/// How much is searched for a running or delayed holder of an ordering key, which has no index.
 const HOLDER_PAGES: usize = 16;
 const HOLDER_PAGE_TASKS: usize = 64;
 /// The maximum number of holds that are searched for the one that blocks a task.
@@ -78,7 +77,12 @@ pub fn explain(view: &dyn View, task: &Task, now: Now) -> Result<WaitReasons, St
     let until_ns = |left_ns: i64| applied.wall_ns.saturating_add(left_ns.max(0));
     let mut waits = WaitReasons {
         limits: queue_limits::blocking_settings(view, task, now),
-        claims_in_last_hour: claims_in_last_hour(view, task, now),
+        claims_in_last_hour: held_keys::claims_in_last_hour(
+            view,
+            &task.queue,
+            &task.current_state,
+            now.wall_ns,
+        ),
         blocked_by: limits_by_key::blocking_task(view, task, now)?,
         ..WaitReasons::default()
     };
@@ -144,21 +148,24 @@ pub fn ordering_key<'a>(view: &dyn View, task: &'a Task) -> &'a str {
     group_key::known_prefix(&task.extras.group, depth).unwrap_or_default()
 }
 
-/// Searches the oldest tasks of `task`'s queue for the one that holds its ordering key.
+/// Finds the task that blocks `task`'s ordering key. One that is running or delayed is found only among the oldest.
 ///
 /// # Errors
 /// If the view can't be read.
-pub fn find_order_holder(view: &dyn View, task: &Task) -> Result<Option<TaskRow>, StoreError> {
+pub fn find_order_holder(view: &dyn View, task: &Task) -> Result<Option<Arc<Task>>, StoreError> {
     let key = ordering_key(view, task);
     let usage = view
         .ledger()
         .usage()
         .get(&UsageScope::Order(task.queue.clone()), key);
-    let statuses = match (usage.in_flight, usage.holders, usage.retries) {
-        (1.., ..) => Statuses::of(&[Status::Running]),
-        (_, 1.., _) => Statuses::of(&[Status::Waiting]),
-        (.., 1..) => Statuses::DELAYED,
-        _ => Statuses::of(&[Status::Dead]),
+    let statuses = if usage.in_flight > 0 {
+        Statuses::of(&[Status::Running])
+    } else if usage.retries > u64::from(task.waits_for_retry()) {
+        Statuses::DELAYED
+    } else if let Some(blocker) = held_keys::find_blocker(view, &task.queue, key)? {
+        return Ok(Some(blocker));
+    } else {
+        Statuses::of(&[Status::Dead])
     };
     let filter = Filter {
         queue: task.queue.to_string(),
@@ -184,7 +191,7 @@ pub fn find_order_holder(view: &dyn View, task: &Task) -> Result<Option<TaskRow>
         let page = list::read_page(view, search, after, HOLDER_PAGE_TASKS)?;
         let holder = page.rows.into_iter().find(is_holder);
         if holder.is_some() || page.resume.is_none() {
-            return Ok(holder);
+            return holder.map_or(Ok(None), |row| view.live(row.uuid));
         }
         after = page.resume;
     }
@@ -295,13 +302,4 @@ fn count_in_group(
         }
     }
     Ok(())
-}
-
-fn claims_in_last_hour(view: &dyn View, task: &Task, now: Now) -> u64 {
-    let figures = view.stats();
-    let since_ns = now.wall_ns.saturating_sub(HOUR_NS);
-    let window = figures.window(since_ns, now.wall_ns, now.wall_ns, None);
-    let lines = figures.lane_rows(window, &task.queue).into_iter();
-    let ours = lines.filter(|(_, subject, _)| subject.state == task.current_state);
-    ours.map(|(_, _, cell)| cell.count(Event::Claimed)).sum()
 }

@@ -6,14 +6,16 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::proto::durable::{LimitKey, LimitPause};
+use crate::proto::durable::{LimitKey, LimitPause, QueueSettings};
 use crate::store::error::{Result, StoreError};
 use crate::store::leaky_bucket::{DrainRate, TOLERANCE_NS};
-use crate::store::ledger::controls::UsageScope;
+use crate::store::ledger::controls::{UsageScope, stops_order_when_dead};
 use crate::store::ledger::counts::{Counts, QueueCounts};
 use crate::store::ledger::keyed_limits::{Limit, NS_PER_S};
+use crate::store::ledger::usage::KeyUsage;
 use crate::store::rows::{Costs, DEAD, ExpiringKey, ExpiringRow, Name, Task, group_key};
 use crate::store::{Change, View};
+use crate::version;
 
 /// When deciding how many workers to start, limits with at most this `per` count as unspent: their capacity is released
 /// before the workers are up.
@@ -180,6 +182,7 @@ pub fn admits_early(view: &(impl View + ?Sized), task: &Task, now_ns: i64) -> Re
     for key in (0..).map_while(|depth| group_key::prefix(&task.extras.group, depth)) {
         if !at_key_except(view, lane, key, task.costs(), now_ns, own_retries)?.is_available()
             || !of_stage(view, lane, key, task.costs(), now_ns)?.is_available()
+            || (task.extras.has_released_key && awaits_holder(view, &task.queue, key))
         {
             return Ok(false);
         }
@@ -187,7 +190,19 @@ pub fn admits_early(view: &(impl View + ?Sized), task: &Task, now_ns: i64) -> Re
     Ok(true)
 }
 
-/// Whether `key` is an ordering key that a claimable task holds, so that it admits no other task.
+/// Whether `dead_stops_order` blocks a key with this usage. It lets a holder finish, for which claims of the dead tasks
+/// wait in turn.
+pub fn is_stopped_by_dead(
+    view: &(impl View + ?Sized),
+    settings: &QueueSettings,
+    usage: KeyUsage,
+) -> bool {
+    usage.dead > 0
+        && stops_order_when_dead(settings)
+        && (usage.holders == 0 || !view.has(version::KEYS_UNTIL_FINISHED))
+}
+
+/// Whether `key` is an ordering key that a claimable or dead task holds, so that it admits no other task.
 pub fn awaits_holder(view: &(impl View + ?Sized), queue: &Name, key: &str) -> bool {
     let control = view.controls().get(queue);
     let usage = || {
@@ -232,7 +247,7 @@ fn at_key_except(
             .ledger()
             .usage()
             .get(&UsageScope::Order(queue.clone()), key);
-        let is_stopped = control.settings.dead_stops_order && others.dead > 0 && *state != *DEAD;
+        let is_stopped = *state != *DEAD && is_stopped_by_dead(view, &control.settings, others);
         let is_busy = others.in_flight > 0 || others.retries > own_retries;
         room = room.intersect(match is_busy || is_stopped {
             true => Capacity::EXHAUSTED,

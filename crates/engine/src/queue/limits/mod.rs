@@ -8,7 +8,7 @@ pub(crate) mod group_review;
 pub(crate) mod grouping;
 pub(super) mod max_wait;
 pub mod memory_growth;
-pub(super) mod ordering;
+pub(crate) mod ordering;
 pub(crate) mod oversized;
 pub(super) mod paid_costs;
 mod partial_pauses;

@@ -130,7 +130,7 @@ pub(crate) fn blocking_settings(view: &dyn View, task: &Task, now: Now) -> Vec<&
     let waits_for_order = |others: KeyUsage| {
         others.in_flight + others.retries > u64::from(task.waits_for_retry())
             || (others.holders > 0 && !task.is_in_holder_lane())
-            || (settings.dead_stops_order && others.dead > 0)
+            || limit_capacity::is_stopped_by_dead(view, settings, others)
     };
     let all = [
         ("paused", settings.is_paused),

@@ -1,5 +1,5 @@
-//! Regroup: moves tasks to their new groups, a limited number per step, after a queue's `group_by` or `order_by` has
-//! changed or a limit was added.
+//! Regroup: moves tasks to their new groups, a limited number per step, after a queue's `group_by` or `order_by` or
+//! a stage's `releases_key` has changed, or a limit was added.
 //!
 //! Progress is stored in the queue's settings or in the limit, so any leader can continue the work. Another change to
 //! the settings restarts it from the first task. Tasks that are submitted in the meantime get their new group
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::set_queue::settings_change;
-use super::{grouping, max_wait, set_limit};
+use super::{grouping, max_wait, ordering, set_limit};
 use crate::proto::durable::{Regroup, Regrouping};
 use crate::queue::Outcome;
 use crate::queue::base::payloads::PayloadBudget;
@@ -67,7 +67,9 @@ fn empty_step() -> Step {
 }
 
 fn move_to_group(view: &impl View, before: Arc<Task>) -> Option<Change> {
-    let after = Arc::new(grouping::reassign_group(view, &before)?);
+    // Recording the unchanged row makes it take or release its ordering key.
+    let unchanged = || ordering::is_outdated(view, &before).then(|| Task::clone(&before));
+    let after = Arc::new(grouping::reassign_group(view, &before).or_else(unchanged)?);
     Some(match before.group() == after.group() {
         false => Change::Replace { before, after },
         // `Amend` doesn't count as activity of the task's worker.

@@ -64,7 +64,7 @@ impl Arrivals {
             return Ok(Err(SkipReason::QueueFull));
         }
 
-        if let Some((key, _)) = ordering_key(view, &moved) {
+        if let Some((key, _)) = ordering_key(view, &moved, holds_key) {
             *self.ordering_keys.entry(key.into()).or_default() |= holds_key;
         }
         if let Some(key) = moved.unique_key() {
@@ -75,7 +75,7 @@ impl Arrivals {
 
     /// Whether a key would get two holders, or a parent could hold the key that its child waits for.
     fn breaks_order(&self, view: &impl View, moved: &Task, holds_key: bool) -> bool {
-        let Some((key, usage)) = ordering_key(view, moved) else {
+        let Some((key, usage)) = ordering_key(view, moved, holds_key) else {
             return false;
         };
         let arrived = self.ordering_keys.get(key);
@@ -136,7 +136,8 @@ fn reason_to_stay(
     if task.extras.behind.is_some() || unique_keys::find_follower(view, task)?.is_some() {
         return Ok(Some(SkipReason::UniqueKeyShared));
     }
-    if ordering_key(view, task).is_some_and(|(_, usage)| usage.in_flight > 0) {
+    let usage = ordering_key(view, task, task.is_in_holder_lane());
+    if usage.is_some_and(|(_, usage)| usage.in_flight > 0) {
         return Ok(Some(SkipReason::OrderingKeyInUse));
     }
     let run = match &*task.extras.run {
@@ -149,11 +150,15 @@ fn reason_to_stay(
     Ok(is_canceled.then_some(SkipReason::RunCanceled))
 }
 
-/// The ordering key of a task that is not dead, and its usage.
-fn ordering_key<'a>(view: &impl View, task: &'a Task) -> Option<(&'a str, KeyUsage)> {
+/// The ordering key of a task, and its usage. A dead task has one only if it holds it.
+fn ordering_key<'a>(
+    view: &impl View,
+    task: &'a Task,
+    holds_key: bool,
+) -> Option<(&'a str, KeyUsage)> {
     let depth = view.controls().get(&task.queue)?.settings.order_by.len();
     let key = group_key::known_prefix(&task.extras.group, depth)
-        .filter(|_| depth > 0 && !task.is_dead())?;
+        .filter(|_| depth > 0 && (holds_key || !task.is_dead()))?;
     let scope = UsageScope::Order(task.queue.clone());
     Some((key, view.ledger().usage().get(&scope, key)))
 }

@@ -11,7 +11,7 @@ use super::keyed_limits::{Limit, LimitChange, Limits};
 use crate::proto::durable::{Hold, Pace, PartialPause, QueueSettings, StageSettings};
 use crate::store::error::{Result, StoreError};
 use crate::store::reserved::{HOLDS, LIMITS, PACES, SETTINGS};
-use crate::store::rows::{DocumentKey, Name, Task, group_key};
+use crate::store::rows::{DEAD, DocumentKey, Name, Task, group_key};
 
 /// The maximum number of weighted groups per queue.
 pub const MAX_WEIGHTS: usize = 1000;
@@ -399,11 +399,16 @@ fn has_same_grouping(one: &QueueSettings, other: &QueueSettings) -> bool {
         && one.is_fair == other.is_fair
         && one.weights == other.weights
         && one.order_by == other.order_by
-        && one.dead_stops_order == other.dead_stops_order
+        && stops_order_when_dead(one) == stops_order_when_dead(other)
         && one
             .paused_functions
             .keys()
             .eq(other.paused_functions.keys())
+}
+
+/// Whether dead tasks block their ordering key even if they never held it.
+pub fn stops_order_when_dead(settings: &QueueSettings) -> bool {
+    settings.dead_stops_order && !settings.stages.get(DEAD).is_some_and(|it| it.releases_key)
 }
 
 /// The metadata keys by which a queue's settings group its tasks.

@@ -1,6 +1,7 @@
 //! Task groups. Each has its own lane and counts, in addition to those of its queue and state.
 
 use super::cow_map::CowMap;
+use crate::store::reserved::SEPARATOR;
 use crate::store::rows::{CountKey, LaneCount, Name};
 
 /// The counts of all groups that hold live tasks, by queue.
@@ -235,6 +236,23 @@ impl QueueGroups {
     /// All lanes, ordered by group: state, group and counts.
     pub fn lanes(&self) -> impl Iterator<Item = (&Name, &Name, LaneCount)> {
         self.groups.iter().flat_map(|(group, lanes)| {
+            lanes
+                .iter()
+                .map(move |(state, count)| (state, group, *count))
+        })
+    }
+
+    /// The [`Self::lanes`] of a key and of the groups below it. Its own and its holder lane come first.
+    pub fn lanes_under<'a>(
+        &'a self,
+        key: &'a str,
+    ) -> impl Iterator<Item = (&'a Name, &'a Name, LaneCount)> {
+        // The separator sorts before every character of a value.
+        let groups = self.groups.iter_from(key).take_while(move |(group, _)| {
+            let rest = group.strip_prefix(key);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(SEPARATOR))
+        });
+        groups.flat_map(|(group, lanes)| {
             lanes
                 .iter()
                 .map(move |(state, count)| (state, group, *count))

@@ -353,6 +353,7 @@ impl Ledger {
             || before.blocked_join().is_some() != after.blocked_join().is_some()
             || before.extras.has_lost_payload != after.extras.has_lost_payload
             || before.extras.limited_stage != after.extras.limited_stage
+            || before.extras.has_released_key != after.extras.has_released_key
             || before.extras.is_in_order != after.extras.is_in_order;
         if moved || LaneCount::of(before) != LaneCount::of(after) {
             self.uncount_task(before)?;

@@ -24,7 +24,7 @@ pub struct KeyUsage {
     pub suspended: u64,
     /// Tasks awaiting a retry. Only ordered tasks are counted.
     pub retries: u64,
-    /// The claimable tasks that hold their ordering key.
+    /// The claimable and dead tasks that hold their ordering key.
     pub holders: u64,
     /// Dead tasks.
     pub dead: u64,
@@ -47,7 +47,9 @@ impl KeyUsage {
             delayed: task.has_delay().into(),
             suspended: (task.is_suspended() && task.group().is_some()).into(),
             retries: task.waits_for_retry().into(),
-            holders: (condition == TaskCondition::Claimable && task.is_in_holder_lane()).into(),
+            holders: (task.is_in_holder_lane()
+                && (condition == TaskCondition::Claimable || task.is_dead()))
+            .into(),
             dead: matches!(condition, TaskCondition::Dead { .. }).into(),
         }
     }
@@ -199,6 +201,18 @@ impl Usage {
         let scope = self.0.get(measure).into_iter();
         let keys = scope.flat_map(|scope| scope.keys.iter());
         keys.map(|(key, usage)| (key, usage.get()))
+    }
+
+    /// The part of [`Self::keys`] that follows a key.
+    pub fn keys_after<'a>(
+        &'a self,
+        measure: &UsageScope,
+        after: &'a str,
+    ) -> impl Iterator<Item = (&'a Name, KeyUsage)> + use<'a> {
+        let scope = self.0.get(measure).into_iter();
+        let keys = scope.flat_map(move |scope| scope.keys.iter_from(after));
+        let later = keys.filter(move |(key, _)| ***key > *after);
+        later.map(|(key, usage)| (key, usage.get()))
     }
 
     /// The number of keys with nonzero usage, summed over all scopes.
@@ -374,7 +388,10 @@ impl Usage {
         for (state, group, lane) in groups.into_iter().flat_map(|groups| groups.lanes()) {
             let mut sum = plain(KeyUsage::of_lane(state, lane));
             if group_key::is_holder_lane(group) {
-                sum.holders = sum.waiting;
+                sum.holders = match **state == *DEAD {
+                    true => lane.live - lane.in_flight,
+                    false => sum.waiting,
+                };
             }
             self.add(scope(), group, sum);
         }

@@ -13,6 +13,7 @@ use crate::store::reserved::SEPARATOR;
 use crate::store::rows::{ClaimOrder, DEAD, Task, TaskCondition, VirtualClock, group_key};
 use crate::store::view::{AdmissibleCount, LaneFilter, OversizedHeads, View};
 use crate::store::virtual_time::shared_quota;
+use crate::version;
 
 /// The next task to be claimed from a queue and state, ignoring limits without a key.
 pub fn first_ready(store: &MemoryStore, queue: &str, state: &str) -> Result<Option<Arc<Task>>> {
@@ -266,7 +267,8 @@ impl Rules<'_> {
         if is_ordering_key
             && (holds > 0
                 || self.is_paused(task)
-                || ours().any(|other| waits_for(settings, task, other)))
+                || ours().any(|other| waits_for(task, other))
+                || self.is_stopped_by_dead(task, &ours().collect::<Vec<_>>()))
         {
             return Ok(0);
         }
@@ -303,6 +305,18 @@ impl Rules<'_> {
         let taken = reserved.saturating_add(limit_capacity::spent(limit, &kept, now_ns));
         let smoothed = limit_capacity::smoothed_capacity(limit, key, cost, (&kept, now_ns));
         Ok(smoothed.tasks.min(amount.saturating_sub(taken) / cost))
+    }
+
+    /// Whether `dead_stops_order` blocks a task, given all tasks of its ordering key.
+    fn is_stopped_by_dead(&self, task: &Task, all: &[&Arc<Task>]) -> bool {
+        let dead_stage = self.store.controls().stage(self.queue, DEAD);
+        let is_exempt = task.is_in_holder_lane() && self.store.has(version::KEYS_UNTIL_FINISHED);
+        let is_dead = |other: &&Arc<Task>| matches!(other.condition(), TaskCondition::Dead { .. });
+        self.settings().is_some_and(|it| it.dead_stops_order)
+            && !dead_stage.is_some_and(|stage| stage.releases_key)
+            && *task.current_state != *DEAD
+            && !is_exempt
+            && all.iter().any(is_dead)
     }
 
     fn holds_at(
@@ -387,12 +401,13 @@ fn has_key_prefix(task: &Task, key: &str) -> bool {
 }
 
 /// Whether ordering requires a task to wait for another one with the same key.
-fn waits_for(settings: &QueueSettings, task: &Task, other: &Task) -> bool {
+fn waits_for(task: &Task, other: &Task) -> bool {
+    let follows_holder = other.is_in_holder_lane() && !task.is_in_holder_lane();
     match other.condition() {
         TaskCondition::InFlight(_) => true,
-        TaskCondition::Delayed(_) => other.attempt > 0 && *other.current_state != *DEAD,
-        TaskCondition::Dead { .. } => settings.dead_stops_order && *task.current_state != *DEAD,
-        TaskCondition::Claimable => other.is_in_holder_lane() && !task.is_in_holder_lane(),
+        _ if other.is_dead() => follows_holder,
+        TaskCondition::Delayed(_) => other.attempt > 0 && !other.extras.has_released_key,
+        TaskCondition::Claimable => follows_holder,
         _ => false,
     }
 }

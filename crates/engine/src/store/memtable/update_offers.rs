@@ -39,6 +39,7 @@ impl StoreState {
                     && before.group() == after.group()
                     && before.extras.limited_stage == after.extras.limited_stage
                     && before.extras.is_in_order == after.extras.is_in_order
+                    && before.extras.has_released_key == after.extras.has_released_key
             });
             if is_same {
                 return Ok(());
@@ -59,7 +60,11 @@ impl StoreState {
         self.skip_expired_heads()?;
         self.update_offers(|offers, look| {
             let state = look.state;
-            offers.review_all(look, |queue| shared_quota(state, queue, "").is_some())
+            offers.review_all(look, |queue| {
+                let control = state.controls().get(queue);
+                shared_quota(state, queue, "").is_some()
+                    || control.is_some_and(|control| control.settings.dead_stops_order)
+            })
         })
     }
 

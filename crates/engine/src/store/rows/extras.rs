@@ -197,6 +197,8 @@ rare_fields! {
     StageWait stage_wait: Option<Box<StageWait>>;
     /// The stage of its last claim, if that stage had limits of its own, which count the attempt.
     LimitedStage limited_stage: Name;
+    /// Whether it has given up its ordering key after a claim, and has not taken it again.
+    ReleasedKey has_released_key: bool;
 }
 
 impl Extras {

@@ -1,6 +1,6 @@
 //! Formatting helpers for the messages that explain incidents and waits.
 
-use crate::store::rows::group_key;
+use crate::store::rows::{DEAD, group_key};
 
 /// The number of names that a message lists before it summarizes the rest.
 const MAX_LISTED_NAMES: usize = 3;
@@ -93,6 +93,16 @@ pub fn format_limit_key(key: &str) -> String {
     match key {
         "" => String::new(),
         key => format!(" for {}", group_key::for_display(&group_key::to_text(key))),
+    }
+}
+
+/// Continues a sentence about a task that blocks its ordering key from `dead`, or from a stage without workers.
+pub fn format_key_remedy(queue: &str, state: &str) -> String {
+    match state {
+        DEAD => "is dead, so requeue or cancel it".to_owned(),
+        stage => format!(
+            "rests in the stage {stage}, which has had no claim in the last hour; if that stage is final, complete the task, or run `corndogs queue set {queue} --stage {stage} --releases-key`"
+        ),
     }
 }
 

@@ -18,7 +18,7 @@ use crate::read::delay_analysis::LATE_AFTER_NS;
 use crate::read::intended_waits::IntendedWaits;
 use crate::read::overview::QueueSummary;
 use crate::read::stage_waits::Intent;
-use crate::store::rows::{Name, group_key};
+use crate::store::rows::{DEAD, Name, group_key};
 use crate::store::{StoreError, View};
 
 /// The name of a queue with workers is suggested if it differs by at most this many typos.

@@ -3,7 +3,7 @@
 //! `task get` also prints them to pipes, so they keep the phrases of released versions.
 
 use crate::access::{Caller, RoleScope};
-use crate::api::convert::formatting::{escape_bidi, format_list, format_number};
+use crate::api::convert::formatting::{escape_bidi, format_key_remedy, format_list, format_number};
 use crate::api::convert::responses::saturating_i64;
 use crate::api::queues::{limit_usage, settings};
 use crate::api::request::authorization::READ;
@@ -11,6 +11,7 @@ use crate::now::Now;
 use crate::proto::v1alpha1::{LimitUse, PausedFunction, QueueSettings, WaitReason, Waiting};
 use crate::queue::rules::return_state::{self, Displaced};
 use crate::queue::steps::rows::awaited;
+use crate::read::held_keys;
 use crate::read::wait_reasons::{self, HungHandler, MAX_COUNTED_AHEAD, WaitReasons};
 use crate::store::keyed_limits::Limit;
 use crate::store::rows::{Delay, OpenWait, Status, Task, TaskCondition, group_key};
@@ -34,7 +35,7 @@ pub fn explain(
             "it is in the dead-letter queue; requeue or cancel it",
         )],
         _ if !awaited.is_empty() => vec![suspension(&awaited, facts.delayed_until_ns)],
-        _ => claim_reasons(view, task, &facts, &blocked_by, caller)?,
+        _ => claim_reasons(view, task, &facts, &blocked_by, caller, now)?,
     };
     for reason in &mut reasons {
         reason.text = escape_bidi(&reason.text);
@@ -119,6 +120,7 @@ fn claim_reasons(
     facts: &WaitReasons,
     blocked_by: &[LimitUse],
     caller: Option<&Caller>,
+    now: Now,
 ) -> Result<Vec<WaitReason>, StoreError> {
     let settings = settings::current_settings(view, &task.queue);
     let mut reasons = Vec::from_iter(own_reason(task, facts));
@@ -135,7 +137,7 @@ fn claim_reasons(
     }
     for name in &facts.limits {
         reasons.extend(match *name {
-            "order_by" => Some(order_reason(view, task, &settings, caller)?),
+            "order_by" => Some(order_reason(view, task, &settings, caller, now)?),
             name => setting_reason(name, &settings),
         });
     }
@@ -277,12 +279,15 @@ fn order_reason(
     task: &Task,
     settings: &QueueSettings,
     caller: Option<&Caller>,
+    now: Now,
 ) -> Result<WaitReason, StoreError> {
     let key = wait_reasons::ordering_key(view, task);
-    let holder = match may_learn_uuids(caller, &task.queue) {
-        true => wait_reasons::find_order_holder(view, task)?,
-        false => None,
-    };
+    let holder = wait_reasons::find_order_holder(view, task)?;
+    let stalled = holder.as_ref().filter(|it| is_stalled(view, it, task, now));
+    let remedy = stalled.map_or_else(String::new, |it| {
+        format!("; it {}", format_key_remedy(&it.queue, &it.current_state))
+    });
+    let holder = holder.filter(|_| may_learn_uuids(caller, &task.queue));
     let earlier = match &holder {
         Some(row) if row.is_in_flight() && !row.worker.is_empty() => {
             format!("{} (claimed by {})", row.uuid, row.worker)
@@ -292,12 +297,22 @@ fn order_reason(
     };
     let (names, values) = (settings.order_by.join("/"), group_key::to_text(key));
     let text = format!(
-        "tasks with {names}={values} are processed sequentially: {earlier} must finish first"
+        "tasks with {names}={values} are processed sequentially: {earlier} must finish first{remedy}"
     );
     Ok(with_tasks(
         reason("order", text),
         holder.map(|row| row.uuid),
     ))
+}
+
+/// Whether the holder of `task`'s key is dead, or rests in another stage that has no workers.
+fn is_stalled(view: &dyn View, holder: &Task, task: &Task, now: Now) -> bool {
+    let (queue, state) = (&holder.queue, &holder.current_state);
+    holder.is_dead()
+        || (holder.is_claimable()
+            && *state != task.current_state
+            && !view.controls().is_state_paused(queue, state)
+            && held_keys::claims_in_last_hour(view, queue, state, now.wall_ns) == 0)
 }
 
 fn hold_reason(handler: &HungHandler, caller: Option<&Caller>) -> WaitReason {

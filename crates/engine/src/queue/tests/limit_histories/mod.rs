@@ -4,6 +4,7 @@
 mod declined;
 mod fairness;
 mod handlers;
+mod held_keys;
 mod limit_options;
 mod memory_growth;
 mod operations;

@@ -23,11 +23,20 @@ struct Attempt {
     is_unstarted: bool,
 }
 
+struct OrderedClaim {
+    task: Arc<Task>,
+    order_by: Vec<String>,
+    /// Whether the task has had no reason to release its key since its last claim.
+    holds_key: bool,
+}
+
 #[derive(Default)]
 pub struct Oracle {
     version: u32,
     attempts: Vec<Attempt>,
     held: BTreeMap<Uuid, usize>,
+    /// The live tasks that were claimed under their queue's current `order_by`.
+    ordered: BTreeMap<Uuid, OrderedClaim>,
     /// By limit number: the command that created the limit, and the one since which it is enforced.
     limits: BTreeMap<u64, (u64, Option<u64>)>,
 }
@@ -62,8 +71,10 @@ impl Oracle {
             self.attempts[at].is_unstarted = row.extras.handler.stage == HandlerStage::Unstarted;
             self.held.remove(&uuid);
         }
+        self.follow_releases(store);
         for task in claimed {
             self.check_claim(store, task);
+            self.take_key(store, task);
             self.held.insert(task.uuid, self.attempts.len());
             self.attempts.push(Attempt {
                 task: task.clone(),
@@ -83,6 +94,42 @@ impl Oracle {
                 since.1 = since.1.or(Some(command));
             }
         }
+    }
+
+    fn follow_releases(&mut self, store: &MemoryStore) {
+        self.ordered.retain(|uuid, claim| {
+            let Some(task) = store.live(*uuid).unwrap() else {
+                return false;
+            };
+            let is_blocked = task.blocked_join().is_some() || task.extras.behind.is_some();
+            let releases = releases_key(store, &task.queue, &task.current_state);
+            claim.holds_key &= task.is_in_flight() || !(is_blocked || releases);
+            task.queue == claim.task.queue && order_of(store, &task) == claim.order_by
+        });
+    }
+
+    /// Asserts that no other task has held the key of a claimed task since an earlier claim.
+    fn take_key(&mut self, store: &MemoryStore, task: &Arc<Task>) {
+        let order_by = order_of(store, task);
+        let key = values(order_by, task).filter(|_| !order_by.is_empty() && self.version >= 11);
+        let Some(key) = key else {
+            return;
+        };
+        // A task that was claimed under another `order_by` may share a key that has been merged.
+        let own = self.ordered.get(&task.uuid);
+        if own.map_or(task.attempt == 1, |own| !own.holds_key) {
+            for other in self.ordered.values().filter(|other| other.holds_key) {
+                let is_same = other.task.queue == task.queue
+                    && values(order_by, &other.task).as_ref() == Some(&key);
+                assert!(!is_same, "{} overtook {}", task.uuid, other.task.uuid);
+            }
+        }
+        let claim = OrderedClaim {
+            task: task.clone(),
+            order_by: order_by.to_vec(),
+            holds_key: true,
+        };
+        self.ordered.insert(task.uuid, claim);
     }
 
     fn taken(&self, limit: &Limit, key: &[&str], bound: Bound, now_ns: i64) -> u64 {
@@ -238,12 +285,14 @@ impl Oracle {
                 let mut others = others()
                     .filter(|other| values(&settings.order_by, other).as_ref() == Some(&key));
                 let holds_key = |other: &Task| {
-                    let cannot_start = *other.current_state != *state || is_blocked(other);
+                    let cannot_start =
+                        *other.current_state != *state || other.is_delayed || is_blocked(other);
                     other.is_in_holder_lane() && cannot_start
                 };
                 if is_paused(task)
                     || others.any(|other| {
-                        holds_key(other) || holds_back(other, state, settings.dead_stops_order)
+                        holds_key(other)
+                            || holds_back(store, other, state, settings.dead_stops_order)
                     })
                 {
                     stops.insert(key);
@@ -274,10 +323,21 @@ impl Oracle {
     }
 }
 
+fn order_of<'a>(store: &'a MemoryStore, task: &Task) -> &'a [String] {
+    let control = store.controls().get(&task.queue);
+    control.map_or(&[], |control| control.settings.order_by.as_slice())
+}
+
+fn releases_key(store: &MemoryStore, queue: &str, stage: &str) -> bool {
+    let stage = store.controls().stage(queue, stage);
+    stage.is_some_and(|stage| stage.releases_key)
+}
+
 /// Whether a task blocks other tasks of the same key in an ordered queue.
-fn holds_back(other: &Task, state: &str, dead_stops_order: bool) -> bool {
+fn holds_back(store: &MemoryStore, other: &Task, state: &str, dead_stops_order: bool) -> bool {
     match other.condition() {
         TaskCondition::InFlight(_) => true,
+        _ if releases_key(store, &other.queue, &other.current_state) => false,
         TaskCondition::Delayed(_) => other.attempt > 0,
         TaskCondition::Dead { .. } => dead_stops_order && state != DEAD,
         _ => false,

@@ -123,6 +123,7 @@ scripts!(
     metadata,
     mismatches,
     operators,
+    ordering_until_finished,
     joins,
     joins_chains,
     joins_failed_parts,

@@ -27,7 +27,7 @@ impl Task {
 
     /// Whether others with the same key must wait for its next attempt.
     pub fn waits_for_retry(&self) -> bool {
-        let waits = self.extras.is_in_order && self.attempt > 0;
+        let waits = self.extras.is_in_order && self.attempt > 0 && !self.extras.has_released_key;
         waits && self.delay_reason().is_some() && *self.current_state != *DEAD
     }
 

@@ -8,8 +8,8 @@ use tonic::Status;
 use super::backlogs::AcceptableWaits;
 use super::failures::{self, FailureAnalysis};
 use super::{
-    backlogs, data_loss, dead_tasks, episode_causes, expiries, failing_tasks, lockouts, records,
-    schedules, stalls, visibility, workers,
+    backlogs, data_loss, dead_tasks, episode_causes, expiries, failing_tasks, held_keys, lockouts,
+    records, schedules, stalls, visibility, workers,
 };
 use crate::access::{Caller, Role, RoleScope};
 use crate::api::convert::formatting;
@@ -123,6 +123,8 @@ impl Detector<'_> {
         let applies = |queue: &str| sees(queue) && acceptable.of(queue).is_some();
         let expired = expiries::incidents(&self.backend.node, self.stored, &applies, now_ns);
         found.extend(expired.await.map_err(to_status)?);
+        let held = held_keys::incidents(&self.backend.node, &sees, now_ns);
+        found.extend(held.await.map_err(to_status)?);
         let (mut skipped, mut others) = (Vec::new(), Vec::new());
         if self.caller.has_role(self.roles, RoleScope::AllQueues) {
             let scheduled = schedules::incidents(&self.backend.node, now_ns - DAY_NS);

@@ -10,6 +10,7 @@ mod expiries;
 mod failing_tasks;
 mod failure_message;
 mod failures;
+mod held_keys;
 mod lockouts;
 pub mod notifications;
 mod records;

@@ -108,7 +108,9 @@ fn describe(incident: &Incident) -> String {
         "hung" => format!("{queues}: a handler on {worker} seems to hang, which affects {tasks}"),
         "vanished" => format!("{worker} is missing and still holds {tasks} in {queues}"),
         "poison" => format!("a task in {queues} may be crashing its workers"),
-        "stuck" => format!("{tasks} in {queues} {are} blocked by a dead dependency"),
+        "stuck" => {
+            format!("{tasks} in {queues} {are} blocked by a dead dependency or a held ordering key")
+        }
         "lost" => "disk corruption destroyed every copy of some values; check the disks".to_owned(),
         "webhook" => "notifications cannot be delivered".to_owned(),
         kind => format!("an incident of the kind {kind}; its description requires the role read"),
