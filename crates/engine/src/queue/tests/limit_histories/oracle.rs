@@ -284,17 +284,12 @@ impl Oracle {
             if let Some(key) = of_order {
                 let mut others = others()
                     .filter(|other| values(&settings.order_by, other).as_ref() == Some(&key));
-                let holds_key = |other: &Task| {
-                    let cannot_start =
-                        *other.current_state != *state || other.is_delayed || is_blocked(other);
-                    other.is_in_holder_lane() && cannot_start
+                let blocks = |other: &Arc<Task>| {
+                    let is_elsewhere = *other.current_state != *state || other.is_delayed;
+                    (other.is_in_holder_lane() && (is_elsewhere || is_blocked(other)))
+                        || holds_back(store, other, state, settings.dead_stops_order)
                 };
-                if is_paused(task)
-                    || others.any(|other| {
-                        holds_key(other)
-                            || holds_back(store, other, state, settings.dead_stops_order)
-                    })
-                {
+                if is_paused(task) || others.any(blocks) {
                     stops.insert(key);
                 }
             }
