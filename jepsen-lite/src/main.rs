@@ -121,9 +121,12 @@ fn run_settings(options: Options) -> Result<RunSettings, RunError> {
     )?;
     let old_binary = options.old_binary.as_deref();
     let old_binary = old_binary.map(|old| resolve_binary(old, "see --old-binary"));
+    let mut workloads = options.workload;
+    // An old node keeps the cluster below the version that has stage settings.
+    workloads.retain(|workload| old_binary.is_none() || *workload != Workload::Stages);
     Ok(RunSettings {
         time_s: options.time,
-        workloads: options.workload,
+        workloads,
         nemeses: options.nemesis,
         seed: options.seed,
         clients: options.clients,

@@ -119,6 +119,7 @@ impl NodeClient {
                 return Ok(Response::Run { is_known });
             }
             Request::SetLimit(_)
+            | Request::SetStage(_)
             | Request::RemoveLimit { .. }
             | Request::Limits { .. }
             | Request::SetQueue { .. } => return self.call_limit_operation(request, key).await,
@@ -242,6 +243,11 @@ impl NodeClient {
                 service
                     .set_queue(with_idempotency_key(request, key))
                     .await?;
+                return Ok(Response::Queue);
+            }
+            Request::SetStage(limit) => {
+                let message = with_idempotency_key(convert::set_stage_request(limit), key);
+                service.set_queue(message).await?;
                 return Ok(Response::Queue);
             }
             Request::Limits { name } => {

@@ -24,6 +24,7 @@ pub fn submit_request(task: &TaskSpec) -> SubmitTaskRequest {
             true => UniqueMode::Keep.into(),
             false => UniqueMode::Replace.into(),
         },
+        queue_retry_backoff: (!task.has_default_backoff).then_some(false),
         keep_result: task.keeps_result,
         expires_in: task.expires_s,
         after: task.after.clone(),
@@ -157,6 +158,7 @@ pub fn set_limit_request(limit: &Limit) -> SetLimitRequest {
     let limit = crate::proto::v1alpha1::Limit {
         name: limit.name.clone(),
         queues: limit.queues.clone(),
+        stage: limit.stage.clone(),
         by: limit.by.clone(),
         unit: limit.unit.clone(),
         amount: Some(if limit.amount == 0 { -1 } else { limit.amount }),
@@ -167,6 +169,21 @@ pub fn set_limit_request(limit: &Limit) -> SetLimitRequest {
     SetLimitRequest {
         limit: Some(limit),
         remove: false,
+    }
+}
+
+pub fn set_stage_request(limit: &Limit) -> SetQueueRequest {
+    let (amount, per) = (limit.amount, limit.per_s);
+    let stage = SetStage {
+        stage: limit.stage.clone(),
+        max_in_flight: (per == 0).then_some(amount),
+        rate_limit: (per > 0).then_some(RateLimit { amount, per }),
+        ..Default::default()
+    };
+    SetQueueRequest {
+        queue: limit.queues.first().cloned().unwrap_or_default(),
+        stage: Some(stage),
+        ..Default::default()
     }
 }
 

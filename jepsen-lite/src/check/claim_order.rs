@@ -1,7 +1,7 @@
 //! A claim returns the first task by priority, then submit time, then arrival. It finds a task if there is one.
 //!
 //! Concurrent calls may take effect in any order. But if a task certainly waited during a whole claim, the claim must return that task or
-//! one that goes before it.
+//! one that goes before it. A stage's limits exempt only the claims from that stage.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -31,6 +31,11 @@ pub fn check(view: &HistoryIndex, findings: &mut Findings) {
         if let (Request::Claim(claim), Some(_)) = (op.request, op.response()) {
             let line = (claim.queue.as_str(), claim.state.as_str());
             claims.entry(line).or_default().push((op, claim));
+        }
+    }
+    for op in &view.ops {
+        if let Request::SetStage(limit) = op.request {
+            claims.retain(|(queue, state), _| !limit.covers(queue, state));
         }
     }
     for (line, claims) in claims {

@@ -126,6 +126,7 @@ impl<'a> HistoryIndex<'a> {
             | Request::Effects { .. }
             | Request::CancelRun { .. }
             | Request::SetLimit(_)
+            | Request::SetStage(_)
             | Request::RemoveLimit { .. }
             | Request::Limits { .. }
             | Request::SetQueue { .. }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::history::Operation;
 
 mod agreement;
+mod backoff;
 mod canceled_runs;
 mod claim_order;
 mod conservation;
@@ -74,7 +75,7 @@ impl Checker {
 }
 
 /// All checkers.
-const CHECKERS: [Checker; 30] = [
+const CHECKERS: [Checker; 31] = [
     checker(
         "lost",
         "every later read and list finds an acknowledged task",
@@ -94,6 +95,11 @@ const CHECKERS: [Checker; 30] = [
         "early lease",
         "a task is claimed again only after its lease has ended",
         early_lease::check,
+    ),
+    checker(
+        "backoff",
+        "a failed task without a retry policy waits for at least a second",
+        backoff::check,
     ),
     checker(
         "acted after fencing",

@@ -14,6 +14,9 @@ pub struct Limit {
     pub name: String,
     /// The queues whose tasks it counts.
     pub queues: Vec<String>,
+    /// The state whose claims it counts; empty for all.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub stage: String,
     /// Each value of these metadata keys has an amount of its own.
     pub by: Vec<String>,
     /// What tasks cost; empty if each claim counts 1.
@@ -28,6 +31,11 @@ pub struct Limit {
 }
 
 impl Limit {
+    /// Whether it counts the claims from this state of a queue.
+    pub fn covers(&self, queue: &str, state: &str) -> bool {
+        self.queues.iter().any(|own| own == queue) && (self.stage.is_empty() || self.stage == state)
+    }
+
     /// The key for which it counts a task with this metadata, if it does.
     pub fn key(&self, metadata: &BTreeMap<String, String>) -> Option<String> {
         let values = self.by.iter().map(|by| metadata.get(by));

@@ -25,6 +25,9 @@ pub struct TaskSpec {
     /// Of all submits with this key, the newest counts; empty for none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub newest_key: String,
+    /// Whether a failure delays it by the server's default backoff; otherwise, it is retried immediately.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_default_backoff: bool,
     /// Whether its result is kept.
     #[serde(default)]
     pub keeps_result: bool,
@@ -183,7 +186,9 @@ pub enum Request {
     },
     /// `SetLimit`: adds a limit, or changes its amounts.
     SetLimit(Limit),
-    /// `SetLimit`: removes one.
+    /// `SetQueue`: sets the `max_in_flight` or `rate_limit` of a stage, which the server stores as this limit.
+    SetStage(Limit),
+    /// `SetLimit`: removes a limit.
     RemoveLimit {
         /// The limit.
         name: String,
@@ -235,6 +240,7 @@ impl Request {
             Self::Effects { .. } => "effects",
             Self::CancelRun { .. } => "cancel run",
             Self::SetLimit(_) => "set limit",
+            Self::SetStage(_) => "set stage",
             Self::RemoveLimit { .. } => "remove limit",
             Self::Limits { .. } => "limits",
             Self::SetQueue { .. } => "set queue",

@@ -91,7 +91,9 @@ pub fn describe_request(request: &Request) -> String {
             format!("{name} {queue}")
         }
         Request::CancelRun { run } => format!("{name} {run}"),
-        Request::SetLimit(limit) => format!("{name} {} to {}", limit.name, limit.amount),
+        Request::SetLimit(limit) | Request::SetStage(limit) => {
+            format!("{name} {} to {}", limit.name, limit.amount)
+        }
         Request::RemoveLimit { name: limit } | Request::Limits { name: limit } => {
             format!("{name} {limit}")
         }

@@ -84,6 +84,7 @@ impl LimitSpec {
         Limit {
             name: self.name(queue),
             queues: queues(queue).into(),
+            stage: String::new(),
             by: self.by.iter().map(|by| (*by).to_owned()).collect(),
             unit: self.unit.to_owned(),
             amount,

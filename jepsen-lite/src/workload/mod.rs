@@ -23,6 +23,7 @@ mod members;
 mod queue;
 mod reads;
 mod retries;
+mod stages;
 mod steps;
 mod stream_worker;
 mod streams;
@@ -54,6 +55,8 @@ pub enum Workload {
     Joins,
     /// Continuously changing limits for customers and users, shared by two queues.
     Limits,
+    /// An ordered pipeline with a limited stage, and the default backoff; left out with `--old-binary`.
+    Stages,
     /// Durable steps, signals that race with timeouts, child tasks, and chats that receive messages.
     Steps,
     /// The cluster's status, as each node reports it.
@@ -61,7 +64,7 @@ pub enum Workload {
 }
 
 /// All of them.
-pub const ALL: [Workload; 10] = [
+pub const ALL: [Workload; 11] = [
     Workload::Queue,
     Workload::Leases,
     Workload::Retries,
@@ -70,6 +73,7 @@ pub const ALL: [Workload; 10] = [
     Workload::Answers,
     Workload::Joins,
     Workload::Limits,
+    Workload::Stages,
     Workload::Steps,
     Workload::Members,
 ];
@@ -86,6 +90,7 @@ impl Workload {
             Self::Answers => "answers",
             Self::Joins => "joins",
             Self::Limits => "limits",
+            Self::Stages => "stages",
             Self::Steps => "steps",
             Self::Members => "members",
         }
@@ -96,6 +101,8 @@ impl Workload {
         match self {
             // It changes nothing, so more clients would only repeat the same questions.
             Self::Members => 1,
+            // Two clients already saturate its limits.
+            Self::Stages => asked.min(2),
             _ => asked,
         }
     }
@@ -118,6 +125,7 @@ impl Workload {
     pub async fn set_up(self, session: &mut Session, queue: &str) -> Result<(), RunError> {
         match self {
             Self::Limits => limits::set_up(session, queue).await,
+            Self::Stages => stages::set_up(session, queue).await,
             _ => Ok(()),
         }
     }
@@ -141,6 +149,7 @@ impl Workload {
     pub async fn finish(self, session: &mut Session, queue: &str) -> Result<(), RunError> {
         match self {
             Self::Limits => limits::finish(session, queue).await,
+            Self::Stages => stages::finish(session, queue).await,
             Self::Streams => handlers::read_effects(session, queue).await,
             _ => Ok(()),
         }
@@ -157,6 +166,7 @@ impl Workload {
             Self::Answers => answers::work(session, desk).await,
             Self::Joins => joins::work(session, desk).await,
             Self::Limits => limits::work(session, desk).await,
+            Self::Stages => stages::work(session, desk).await,
             Self::Steps => steps::work(session, desk).await,
             Self::Members => members::work(session, desk).await,
         }

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::history::Request;
+
 use super::super::finding::Findings;
 use super::super::history_index::HistoryIndex;
 use super::super::op::Op;
@@ -36,7 +38,9 @@ fn reservations_by_key<'a>(
             continue;
         };
         if limit.queues.contains(&submitted.queue) {
-            let claims = task.claims();
+            let claims = task.claims().filter(|(op, _)| {
+                matches!(op.request, Request::Claim(claim) if limit.covers(&submitted.queue, &claim.state))
+            });
             let taken = claims.map(|claim| reservation_for(uuid, task, submitted, claim, limit));
             holds.entry(key).or_default().extend(taken);
         }

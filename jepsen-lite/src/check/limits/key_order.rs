@@ -1,4 +1,5 @@
-//! In an ordered queue, one task per key is processed at a time, and the others wait until it has finished.
+//! In an ordered queue, one task per key is processed at a time, and the others wait until it has finished, whatever its
+//! stage.
 
 use std::collections::BTreeMap;
 
@@ -62,9 +63,9 @@ fn exclusive_span<'a>(uuid: &'a str, task: &TaskHistory<'a>) -> Option<Exclusive
             Request::Act(act) if touch.role == AccessKind::Act => {
                 let may_be_done = touch.op.is_unknown() || touch.seen.is_some();
                 may_be_done
-                    && !matches!(
+                    && matches!(
                         act.deed,
-                        OperationKind::Extend | OperationKind::Fail | OperationKind::Release
+                        OperationKind::Complete { .. } | OperationKind::Cancel
                     )
             }
             _ => false,

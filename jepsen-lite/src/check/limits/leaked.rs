@@ -240,7 +240,8 @@ impl<'a> LeakChecker<'a> {
             && limits.all(|changes| {
                 let limit = changes.limit;
                 let key = limit.key(&submitted.metadata);
-                let Some(key) = key.filter(|_| limit.queues.contains(&submitted.queue)) else {
+                let Some(key) = key.filter(|_| limit.covers(&submitted.queue, WAITING_STATE))
+                else {
                     return true;
                 };
                 let taken = lives.iter().map(|(other, does)| {

@@ -90,15 +90,16 @@ impl<'a> LimitHistory<'a> {
     }
 
     fn add(&mut self, op: Op<'a>) {
-        let shown = match op.response() {
-            Some(Response::Limits { holds, .. }) => Some(*holds),
-            _ => None,
-        };
-        if let (Some(holds), Request::SetLimit(_) | Request::Limits { .. }) = (shown, op.request) {
-            self.holds.write(op, holds);
+        match (op.request, op.response()) {
+            (
+                Request::SetLimit(_) | Request::Limits { .. },
+                Some(Response::Limits { holds, .. }),
+            ) => self.holds.write(op, *holds),
+            (Request::SetStage(_), Some(_)) => self.holds.write(op, true),
+            _ => {}
         }
         match op.request {
-            Request::SetLimit(set) => {
+            Request::SetLimit(set) | Request::SetStage(set) => {
                 self.amount.write(op, set.amount);
                 for (key, amount) in &set.amounts {
                     let own = self.amounts.entry(key);
@@ -123,7 +124,7 @@ pub fn limit_histories<'a>(view: &HistoryIndex<'a>) -> BTreeMap<&'a str, LimitHi
     let mut all: BTreeMap<&str, LimitHistory> = BTreeMap::new();
     for op in view.ops.iter().filter(|op| !op.had_no_effect()) {
         let name = match op.request {
-            Request::SetLimit(limit) => {
+            Request::SetLimit(limit) | Request::SetStage(limit) => {
                 all.entry(&limit.name).or_insert_with(|| LimitHistory {
                     limit,
                     holds: Register::new(false),

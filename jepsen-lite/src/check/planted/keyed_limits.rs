@@ -144,6 +144,7 @@ pub fn add_limit(script: &mut HistoryBuilder, unit: &str, per_s: i64) {
     let limit = Limit {
         name: "limit".into(),
         queues: vec![QUEUE.into(), "other".into()],
+        stage: String::new(),
         by: vec!["org".into()],
         unit: unit.into(),
         amount: 1,
@@ -158,7 +159,7 @@ pub fn add_limit(script: &mut HistoryBuilder, unit: &str, per_s: i64) {
 }
 
 /// The call 40: of the tasks of a customer, one at a time.
-fn add_key_order(script: &mut HistoryBuilder) {
+pub fn add_key_order(script: &mut HistoryBuilder) {
     let order = Request::SetQueue {
         queue: QUEUE.into(),
         order_by: vec!["org".into()],
@@ -191,7 +192,7 @@ fn add_one_completed(script: &mut HistoryBuilder, unit: &str, per_s: i64) {
 }
 
 /// A task of a customer, which costs 1 token.
-fn submit_for_customer(name: &str) -> Request {
+pub fn submit_for_customer(name: &str) -> Request {
     Request::Submit(TaskSpec {
         metadata: [("org".into(), "acme".into())].into(),
         costs: [("tokens".into(), 1)].into(),

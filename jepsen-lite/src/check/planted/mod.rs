@@ -13,6 +13,7 @@ mod keyed_limits;
 mod messages;
 mod queries;
 mod results;
+mod stages;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -84,7 +85,8 @@ pub fn check_planted_bugs() -> Vec<PlantedResult> {
         .chain(&joins::BUGS)
         .chain(&steps::BUGS)
         .chain(&messages::BUGS)
-        .chain(&keyed_limits::BUGS);
+        .chain(&keyed_limits::BUGS)
+        .chain(&stages::BUGS);
     let planted = bugs.map(|bug| {
         let mut script = history_builder::valid_history();
         (bug.plant)(&mut script);
