@@ -8,6 +8,8 @@ use rand::RngExt;
 use super::{Caller, Client, MAX_TRIES, report_violation};
 use crate::world::with_world;
 
+mod held_keys;
+
 /// The metadata key for a task's group.
 const GROUP: &str = "group";
 /// Tasks with the empty value lack the key. They form one group, which has the same concurrency limit as the others.
@@ -41,7 +43,11 @@ impl ExplainClient {
             self.queues += 1;
             let queue = format!("{}-{}", self.caller.name, self.queues);
             // After a call with an unknown outcome, nobody knows what is in the queue.
-            let _ = self.run_scenario(&queue).await;
+            if self.caller.chance.random_bool(0.8) {
+                let _ = self.run_scenario(&queue).await;
+            } else if self.run_held_key_scenario(&queue).await.is_some() {
+                with_world(|world| world.record_event("held key", &queue));
+            }
             self.caller.pause(1..40).await;
         }
         with_world(|world| world.working -= 1);
@@ -81,8 +87,8 @@ impl ExplainClient {
                 task.uuid
             ));
         }
-        if !why.limits.is_empty() {
-            settings = self.remove_limits(queue, &why.limits).await?;
+        if !why.limits.is_empty() || !why.blocked_by.is_empty() {
+            settings = self.remove_limits(queue, &why).await?;
         }
         for first in earlier {
             self.cancel(first).await?;
@@ -118,10 +124,15 @@ impl ExplainClient {
         Some(tasks)
     }
 
-    /// Claims a task for ever.
     async fn claim(&mut self, queue: &str) -> Option<Option<Task>> {
+        self.claim_from(queue, "submitted").await
+    }
+
+    /// Claims a task for ever.
+    async fn claim_from(&mut self, queue: &str, state: &str) -> Option<Option<Task>> {
         let request = GetNextTaskRequest {
             queue: queue.to_owned(),
+            current_state: state.to_owned(),
             override_timeout: -1,
             ..Default::default()
         };
@@ -157,14 +168,18 @@ impl ExplainClient {
     }
 
     /// Removes the named limits and no others.
-    async fn remove_limits(&mut self, queue: &str, limits: &[String]) -> Option<QueueSettings> {
-        let is_named = |limit: &str| limits.iter().any(|named| named == limit);
+    async fn remove_limits(&mut self, queue: &str, why: &Waiting) -> Option<QueueSettings> {
+        let is_named = |limit: &str| why.limits.iter().any(|named| named == limit);
+        // From cluster version 11 on, `max_claims_per_s` is stored as the queue's rate limit.
+        let rate_limit = format!("{queue}-rate-limit");
+        let is_paced =
+            is_named("max_claims_per_s") || why.blocked_by.iter().any(|it| it.limit == rate_limit);
         let request = SetQueueRequest {
             queue: queue.to_owned(),
             paused: is_named("paused").then_some(false),
             max_in_flight: is_named("max_in_flight").then_some(-1),
             max_in_flight_per_group: is_named("max_in_flight_per_group").then_some(-1),
-            max_claims_per_s: is_named("max_claims_per_s").then_some(-1),
+            max_claims_per_s: is_paced.then_some(-1),
             ..Default::default()
         };
         self.set_queue(request).await
