@@ -13,7 +13,7 @@ export interface QueueSettings {
   maxInFlight: number | "off";
   /** At most `amount` tasks start in any period of `per`. `null` removes the limit. */
   rateLimit?: { amount: number; per: Span } | null;
-  /** Sets a `rateLimit` whose period is one second. It is ignored beside a `rateLimit`. */
+  /** Sets a `rateLimit` whose period is one second. It is ignored beside a `rateLimit` other than `null`. */
   maxClaimsPerSecond: number | "off";
   /** The maximum number of waiting tasks; further submits throw {@link ResourceExhausted}. */
   maxWaiting: number | "off";

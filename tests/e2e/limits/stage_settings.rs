@@ -75,6 +75,8 @@ async fn claims_per_second_and_rate_limit_are_one_setting() {
         ((rate(50, 1), Some(2)), (rate(50, 1), 50)),
         ((rate(100, 60), None), (rate(100, 60), 0)),
         ((None, Some(-1)), (rate(100, 60), 0)),
+        ((rate(0, 0), Some(3)), (rate(3, 1), 3)),
+        ((rate(-1, 0), Some(-1)), (None, 0)),
     ] {
         let request = SetQueueRequest {
             queue: "docs".into(),

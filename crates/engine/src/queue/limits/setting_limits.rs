@@ -235,8 +235,10 @@ fn requested_queue_rate(view: &(impl View + ?Sized), set: &SetQueue) -> Option<R
     if !view.has(version::QUEUE_RATE_LIMITS) {
         return None;
     }
-    if set.rate_limit.is_some() {
-        return set.rate_limit;
+    // A removal beside a positive `max_claims_per_s` asks for that rate alone, and not for an unlimited queue.
+    let sets_claims = view.has(version::ONE_RATE_LIMIT) && set.max_claims_per_s > Some(0);
+    if let Some(rate) = set.rate_limit.filter(|it| it.amount > 0 || !sets_claims) {
+        return Some(rate);
     }
     let claims = set.max_claims_per_s?;
     let (current, pace) = (queue_rate(view, &set.queue), stored_pace(view, &set.queue));
