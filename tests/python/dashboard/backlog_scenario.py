@@ -59,7 +59,7 @@ QUEUES = [
 LIMITS = {
     "webhooks": {"groupBy": "tenant", "maxInFlightPerGroup": 8},
     "invoices": {"maxWaiting": 5000},
-    "payments": {"maxClaimsPerS": 50},
+    "payments": {"rateLimit": {"amount": 50, "per": 1}},
     "crm-sync": {"maxInFlight": 4},
 }
 SHARED = [

@@ -81,7 +81,7 @@ def test_a_limit_is_made_on_its_page(start, open_page):
     set_limit(server, name="calm", queues=["mail"], amount="5")
     page = open_page(server, "limits")
     form = page.locator("form", has=page.get_by_label("New limit"))
-    fields = {"New limit": "calm", "Queues": "chat, mail", "Per metadata key": "org", "Amount": "30", "Unit": "tasks"}
+    fields = {"New limit": "calm", "Queues": "chat, mail", "Stage": "paid", "Per metadata key": "org", "Amount": "30", "Unit": "tasks"}
     for label, text in fields.items():
         form.get_by_label(label).fill(text)
     form.get_by_label("Period").select_option("1 minute")
@@ -89,9 +89,9 @@ def test_a_limit_is_made_on_its_page(start, open_page):
     expect(page.get_by_text("the limit calm already exists")).to_be_visible()
     form.get_by_label("New limit").fill("orgs")
     form.get_by_label("Amount").press("Enter")
-    expect(row(page, "Limits by key", "orgs")).to_contain_text("30 per minute for each org")
+    expect(row(page, "Limits by key", "orgs")).to_contain_text("30 per minute for each org in the stage paid")
     made = call(server, "GetLimits", {"name": "orgs"})["limits"]
-    assert [(limit["queues"], limit["by"], limit["per"]) for limit in made] == [(["chat", "mail"], ["org"], "60")]
+    assert [(it["queues"], it["stage"], it["by"], it["per"]) for it in made] == [(["chat", "mail"], "paid", ["org"], "60")]
     expect(form.get_by_label("New limit")).to_be_empty()
 
 

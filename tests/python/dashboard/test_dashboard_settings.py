@@ -1,4 +1,4 @@
-"""The form with a queue's settings."""
+"""The forms with the settings of a queue and its stages."""
 
 import time
 
@@ -121,3 +121,45 @@ def test_rate_limit_and_retry_backoff_are_configurable(start, open_page):
     assert "defaultMaxAttempts" not in settings(server)
     save(form, {"Initial retry delay": "", "Backoff factor": "", "Rate limit (tasks per period)": ""})
     assert settings(server) == {"queue": "mail", "defaultMaxAttempts": "3"}
+
+
+def test_stage_settings_are_changed_in_the_picture_and_the_list(start, clock, open_page):
+    server = start(clock=clock)
+    call(server, "SetQueue", {"queue": "mail", "stage": {"stage": "paid", "maxAttempts": 3, "timeLimit": 60}})
+    uuids = [call(server, "SubmitTask", {"queue": "mail", "currentState": "paid"})["task"]["uuid"] for _ in range(2)]
+    page = open_page(server, "queue/mail", **PHONE)
+    box = page.get_by_role("list", name="Stages").get_by_role("listitem")
+    expect(box).to_contain_text("3 attempts · time limit 1 minute")
+    box.get_by_role("button", name="Edit settings").click()
+    dialog = page.get_by_role("dialog")
+    sent = save(dialog, {"Maximum attempts": "", "Concurrency limit": "1"})
+    assert sent == {"queue": "mail", "stage": {"stage": "paid", "maxAttempts": -1, "maxInFlight": "1"}}
+    assert settings(server) == {"queue": "mail", "stages": [{"stage": "paid", "timeLimit": "60", "maxInFlight": "1"}]}
+    assert violations(page) == []
+    assert_fits_a_phone(page)
+    claim = {"queue": "mail", "currentState": "paid", "overrideTimeout": 3600}
+    assert ["task" in call(server, "GetNextTask", claim) for _ in uuids] == [True, False]
+
+    clock.advance(30)
+    dialog.get_by_label("Maximum wait").fill("10s")
+    dialog.get_by_label("Next state").fill("lapsed")
+    dialog.get_by_role("button", name="Save changes").click()
+    expect(dialog.get_by_role("alert")).to_contain_text("would leave the stage now")
+    assert "maxWait" not in settings(server)["stages"][0]
+    dialog.get_by_role("button", name="Save and move").click()
+    expect(dialog.get_by_role("status")).to_contain_text("Saved: Maximum wait")
+    until(lambda: call(server, "GetTask", {"uuid": uuids[1]})["task"]["currentState"] == "lapsed")
+    dialog.get_by_role("button", name="Close").click()
+
+    open_settings(page)
+    page.get_by_role("form", name="Add a stage").get_by_label("Stage").fill("dead ")
+    page.get_by_role("button", name="Add settings").click()
+    dialog.get_by_label("Release the ordering key").check()
+    save(dialog, {})
+    dialog.get_by_role("button", name="Close").click()
+    stages = page.get_by_role("list", name="Stage settings").get_by_role("listitem")
+    expect(stages).to_contain_text(["dead releases the ordering key", "moves to lapsed after 10 seconds"])
+    page.get_by_role("button", name="Remove settings: paid").click()
+    dialog.get_by_role("button", name="Remove settings").click()
+    expect(stages).to_have_count(1)
+    assert settings(server)["stages"] == [{"stage": "dead", "releasesKey": True}]

@@ -72,6 +72,25 @@ def test_stage_is_paused_in_its_task_list_and_resumed_on_its_queue(shop, open_pa
     assert claim(shop, PAID)["uuid"] == paid
 
 
+def test_stage_is_paused_in_the_picture_and_resumed_from_its_incident(shop, clock, open_page):
+    uuid = [submit(shop, PAID) for _ in range(2)][-1]
+    claim(shop, PAID)
+    page = open_page(shop, "queue/orders")
+    page.get_by_role("button", name=f"Pause: {PAID}").click()
+    page.get_by_role("dialog").get_by_label("Reason").fill("bad deploy")
+    page.get_by_role("dialog").get_by_role("button", name="Pause").click()
+    expect(page.get_by_role("list", name="Stages", exact=True).get_by_role("button", name="Resume")).to_be_visible()
+    assert claim(shop, PAID) is None
+
+    clock.advance(600)
+    visit(page, shop)
+    incident = page.get_by_role("listitem").filter(has_text=f"the stage {PAID} is paused")
+    expect(incident).to_contain_text("bad deploy")
+    with page.expect_response("**/SetQueue"):
+        incident.get_by_role("button", name="Resume").click()
+    assert claim(shop, PAID)["uuid"] == uuid
+
+
 def test_state_change_of_a_stage_omits_running_tasks_and_other_stages(shop, open_page):
     moved = [dead(shop, PAID)]
     running, other = submit(shop, PAID), submit(shop, "new")

@@ -68,6 +68,7 @@ files! {
     SCRIPT "queues/queues.js";
     SCRIPT "queues/settings-form.js";
     SCRIPT "queues/stage-pauses.js";
+    SCRIPT "queues/stage-settings.js";
     SCRIPT "tasks/arguments.js";
     SCRIPT "tasks/bulk-progress.js";
     SCRIPT "tasks/bulk.js";

@@ -66,6 +66,11 @@ function describePartialPause({ queue, order_by: order, weights, ...fields }, fi
   return [paused ? "pause" : "resume", ...part, " in the queue ", ["queue", queue], ...describePause(seconds, reason), others && `; ${others}`];
 }
 
+function describeStageChange({ queue, order_by: order, weights, stage: { stage, ...changes }, ...more }) {
+  const others = describeFields({ ...more, ...(order?.length && { order_by: order }), ...(Object.keys(weights ?? {}).length && { weights }) });
+  return ["set", `the stage ${stage} in the queue `, ["queue", queue], describeFields(changes) && `: ${describeFields(changes)}`, others && `; ${others}`];
+}
+
 /** The verb of an operation, followed by the rest of its description. */
 function describeOperation(name, subject, changed) {
   const [verb, thing] = words(name).split(" ");
@@ -82,6 +87,7 @@ function describeOperation(name, subject, changed) {
   if (!request) return ["call", `“${words(name)}” ${subject}`.trim()];
   if (name === "DeleteTaskLogs") return [verb, "the logs of ", ...(request.uuid ? ["the task ", ["task", request.uuid]] : ["the queue ", ["queue", request.queue]])];
   if (thing === "limit") return describeLimitChange(name, request);
+  if (name === "SetQueue" && request.stage) return describeStageChange(request);
   const partial = ["pause_function", "pause_state"].find(field => request[field]);
   if (partial) return describePartialPause(request, partial);
   const { queue, paused, pause_for: pause, pause_reason: reason, ...more } = request;

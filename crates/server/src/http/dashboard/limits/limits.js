@@ -77,9 +77,9 @@ function Amount({ limit, label, hint, field, unlimited, done, disabled }) {
 }
 
 /** The link to a key's tasks. It filters by the key's last component, which is the most specific. */
-function tasksOf({ by = [], queues = [] }, key, status) {
+function tasksOf({ by = [], queues = [], stage }, key, status) {
   const value = key.split("/").at(-1).replaceAll("%2F", "/").replaceAll("%25", "%");
-  return link("tasks", "", { stands: status, ...(queues.length === 1 && { queue: queues[0] }), ...(by.at(-1) === "run" ? { run: value } : { key: by.at(-1), value }) });
+  return link("tasks", "", { stands: status, stage, ...(queues.length === 1 && { queue: queues[0] }), ...(by.at(-1) === "run" ? { run: value } : { key: by.at(-1), value }) });
 }
 
 function Key({ limit, use, isAllPaused, may, again }) {
@@ -139,13 +139,17 @@ const declaredUnit = unit => (/^tasks?$/i.test(unit) ? "" : unit);
 function NewLimit({ may, again }) {
   const form = useRef();
   const set = async () => {
-    const { name, queues, by, unit, amount, per } = Object.fromEntries(new FormData(form.current));
+    const { name, queues, stage, by, unit, amount, per } = Object.fromEntries(new FormData(form.current));
     if ((await call("GetLimits", { name: name.trim() })).limits?.length && name.trim()) throw new Error(`the limit ${name.trim()} already exists`);
-    await call("SetLimit", { limit: { name: name.trim(), queues: names(queues), by: names(by), unit: declaredUnit(unit.trim()), amount: amount || undefined, per } });
+    const scope = { queues: names(queues), stage: stage.trim() || undefined, by: names(by) };
+    await call("SetLimit", { limit: { name: name.trim(), ...scope, unit: declaredUnit(unit.trim()), amount: amount || undefined, per } });
     form.current.reset();
   };
   const field = (name, label, hint, type = "text") => html`<label>${label}<input name=${name} type=${type} min="1" autocapitalize="none" placeholder=${hint} /></label>`;
-  return html`<form class="row card" ref=${form} onSubmit=${event => event.preventDefault()} onKeyDown=${event => event.key === "Enter" && event.target.name && form.current.querySelector("button").click()}>${field("name", "New limit name", "customers")}${field("queues", "Queues", "All")}${field("by", "Per metadata key", "customer")}${field("amount", "Amount", "30", "number")}
+  return html`<form class="row card" ref=${form} onSubmit=${event => event.preventDefault()}
+    onKeyDown=${event => event.key === "Enter" && event.target.name && form.current.querySelector("button").click()}>
+    ${field("name", "New limit name", "customers")}${field("queues", "Queues", "All")}${field("stage", "Stage", "All")}
+    ${field("by", "Per metadata key", "customer")}${field("amount", "Amount", "30", "number")}
     <label>Period<select name="per"><option value="0">None (concurrency limit)</option>${PERIODS.map(seconds => html`<option value=${seconds}>${formatSeconds(seconds)}</option>`)}</select></label>${field("unit", "Unit", "None")}
     <${ActionButton} kind="primary" disabled=${!may("operate")} run=${set} done=${again}>Create</${ActionButton}></form>`;
 }

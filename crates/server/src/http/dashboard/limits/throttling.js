@@ -5,8 +5,8 @@ import { count, counted, duration, formatSeconds, futureTime, ms, number, size }
 import { html } from "../core/html.js";
 
 /** Describes a limit, as in `100 per minute for each tenant`. */
-export function describeLimit({ unit = "", amount, per, by = [], amounts = {}, tiers = {}, smooth, countFromEnd }) {
-  const each = by.length > 0 ? ` for each ${by.join(" and ")}` : "";
+export function describeLimit({ unit = "", amount, per, by = [], amounts = {}, tiers = {}, smooth, countFromEnd, stage }) {
+  const each = `${by.length > 0 ? ` for each ${by.join(" and ")}` : ""}${stage ? ` in the stage ${stage}` : ""}`;
   const exceptions = [[Object.keys(tiers).length, "tier"], [Object.keys(amounts).length, "override"]].filter(([many]) => many).map(pair => counted(...pair)).join(" and ");
   if (!number(amount) && !exceptions) return `unlimited${each} (can only be paused)`;
   const allowed = number(per) ? `${unit && `${unit} `}per ${formatSeconds(number(per)).replace(/^1 /, "")}` : `concurrent ${unit || (number(amount) === 1 ? "task" : "tasks")}`;
@@ -14,12 +14,11 @@ export function describeLimit({ unit = "", amount, per, by = [], amounts = {}, t
   return [most, smooth && "spread evenly", countFromEnd && "counted from the end of each attempt", exceptions && `with ${exceptions}`].filter(Boolean).join(", ");
 }
 
-/** Describes the limits among a queue's settings. */
+/** Describes the limits among the settings of a queue or a stage. */
 export const describeQueueLimits = settings => [
   [settings.maxInFlight, value => `concurrency ${count(value)}`],
   [settings.maxInFlightPerGroup, value => `concurrency ${count(value)} per ${settings.groupBy || "group"}`],
   [settings.rateLimit?.amount, value => `rate limit ${count(value)} per ${formatSeconds(number(settings.rateLimit.per)).replace(/^1 /, "")}`],
-  [!settings.rateLimit && settings.maxClaimsPerS, value => `rate limit ${count(value)}/s`],
   [settings.maxWaiting, value => `≤ ${count(value)} waiting`],
   [settings.maxWaitingPerGroup, value => `≤ ${count(value)} waiting per ${settings.groupBy}`],
   [settings.maxBytes, value => `≤ ${size(value)}`],
@@ -52,7 +51,7 @@ export const confirmResume = (what, waiting, qualifier = "") => async () => {
   return tasks >= CONFIRM_FROM ? `Resume ${what}? ${qualifier}${count(tasks)} waiting tasks will become available immediately.` : undefined;
 };
 
-const PAUSES = [600, 1800, 3600, 4 * 3600, 86400];
+export const PAUSES = [600, 1800, 3600, 4 * 3600, 86400];
 
 /** Controls to pause or resume. `set` receives the seconds and the reason, or only 0 to resume; `ask` confirms resuming. */
 export function Pause({ isPaused, isEndless, set, ask, done, disabled }) {

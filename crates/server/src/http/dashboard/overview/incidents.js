@@ -2,7 +2,7 @@
 import { SLOW_POLL_MS, call, usePolled } from "../core/api.js";
 import { ActionButton, Badge, link, splitByNames, useStableRows } from "../core/components.js";
 import { count, counted, datedTime, ms, number, shortTime } from "../core/format.js";
-import { html } from "../core/html.js";
+import { escapeControls, html } from "../core/html.js";
 import { confirmResume, pausedUntil } from "../limits/throttling.js";
 import { CountingNotice, LastError, causeLink } from "../tasks/dead-letter.js";
 
@@ -33,6 +33,21 @@ function subjectPage({ kind, subject, text, queues = [] }) {
 
 const nameOf = ({ kind, subject, queues = [] }) => (kind !== "failing" && subject) || queues.slice(0, MAX_NAMED).join(", ");
 
+/** Ends the pause of a queue, or of the stage that the incident names. Only its text identifies the stage. */
+async function resumeIncident({ queues, text }) {
+  const isAboutStage = (queue, rest = "") => text.startsWith(escapeControls(`${queue}: the stage ${rest}`));
+  for (const queue of queues) {
+    if (!isAboutStage(queue)) {
+      await call("SetQueue", { queue, paused: false });
+      continue;
+    }
+    const { pausedStates = [] } = (await call("GetQueue", { queue })).settings;
+    const pause = pausedStates.findLast(({ state }) => isAboutStage(queue, `${state} is paused`));
+    if (!pause) throw new Error("the stage is no longer paused");
+    await call("SetQueue", { queue, pauseState: { state: pause.state, paused: false } });
+  }
+}
+
 /** The suggested first action for an incident. */
 function SuggestedAction({ incident, may, again }) {
   const { kind, queues = [], tasks } = incident;
@@ -42,14 +57,14 @@ function SuggestedAction({ incident, may, again }) {
   if (kind === "poison") return show("suspects", link("tasks", "", { queue: queues[0], error: "lease expired", order: "oldest first" }));
   if (kind === "expired") return show("tasks", link("tasks", "", { queue: queues[0], stands: "expired" }));
   if (kind === "paused" && !incident.subject && queues.length) {
-    const resume = async () => { for (const queue of queues) await call("SetQueue", { queue, paused: false }); };
+    const resume = () => resumeIncident(incident);
     return html`<${ActionButton} run=${resume} ask=${confirmResume(queues.join(", "), () => tasks)} dismiss="Keep paused" done=${again} disabled=${!may("operate")}>Resume</${ActionButton}>`;
   }
   if (["node", "quorum", "disk", "memory", "backup", "certificate", "config", "issuer"].includes(kind)) return html`<a href=${link("cluster")}>Show nodes</a>`;
   if (kind === "denied") return show("denials", link("audit", "", { find: incident.subject }));
   const page = subjectPage(incident);
   if (page) return show(...page);
-  return ["full", "late", "vanished", "hung", "webhook", "paused_function"].includes(kind) && queues.length > 0 && show("queue", link("queue", queues[0]));
+  return ["full", "late", "vanished", "hung", "stuck", "webhook", "paused_function"].includes(kind) && queues.length > 0 && show("queue", link("queue", queues[0]));
 }
 
 /** A sentence in which names are links. The first few names that it does not mention are appended. */

@@ -2,8 +2,12 @@
 import { link } from "../core/components.js";
 import { count, countOrDash, duration, micros, number, percent } from "../core/format.js";
 import { html } from "../core/html.js";
+import { StagePauseButton } from "./stage-pauses.js";
+import { EditStage, describeStage, stageSettings } from "./stage-settings.js";
 
 /** @typedef {import("./pipeline-types.js").Stage} Stage */
+/** @typedef {import("./pipeline-types.js").QueueSettings} QueueSettings */
+/** @typedef {import("./pipeline-types.js").StageActions} StageActions */
 
 /** @param {{ stage: Stage }} props */
 function Statistics({ stage }) {
@@ -51,11 +55,24 @@ function Departures({ stages, at }) {
   </p>`;
 }
 
-/** @param {{ stages: Stage[], at: number, queue: string }} props */
-export function StageBox({ stages, at, queue }) {
+/** @param {{ settings: QueueSettings, stage: string } & StageActions} props */
+function Controls({ settings, stage, edit, may, done }) {
+  const { queue, pausedStates = [] } = settings;
+  const own = describeStage(stageSettings(settings, stage));
+  const isPaused = pausedStates.some(pause => pause.state === stage);
+  return html`<div class="controls">
+    <p class="soft">${own && `Settings: ${own}`}</p>
+    <${EditStage} ...${{ queue, stage, edit, may }} />
+    <${StagePauseButton} ...${{ queue, stage, isPaused, may, done }} />
+  </div>`;
+}
+
+/** @param {{ stages: Stage[], at: number, queue: string, settings?: QueueSettings, actions: StageActions }} props */
+export function StageBox({ stages, at, queue, settings, actions }) {
   const stage = stages[at];
   const classes = `stage ${stage.isBottleneck ? "bottleneck" : ""} ${stage.isResting ? "resting" : ""}`;
-  return html`<li class=${classes} style=${{ gridRow: `${at + 1}` }}>
+  const about = stage.queue === queue ? stage.state : `${stage.state} in ${stage.queue}`;
+  return html`<li class=${classes} data-about=${about} style=${{ gridRow: `${at + 1}` }}>
     <div>
       <h4>
         ${stage.queue !== queue && html`<a href=${link("queue", stage.queue)}>${stage.queue}</a>${" › "}`}
@@ -67,5 +84,6 @@ export function StageBox({ stages, at, queue }) {
       <${Departures} stages=${stages} at=${at} />
     </div>
     <${Statistics} stage=${stage} />
+    ${settings && html`<${Controls} settings=${settings} stage=${stage.state} ...${actions} />`}
   </li>`;
 }

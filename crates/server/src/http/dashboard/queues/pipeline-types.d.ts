@@ -1,4 +1,4 @@
-// The messages of GetPipeline in JSON, which has 64-bit integers as strings and omits default values.
+// The messages of GetPipeline and GetQueue in JSON, which has 64-bit integers as strings and omits default values.
 
 export interface Lengths {
   count?: string;
@@ -27,4 +27,32 @@ export interface Stage {
   isResting?: boolean;
   isBottleneck?: boolean;
   isPaused?: boolean;
+}
+
+export interface StageSettings {
+  stage: string;
+  maxAttempts?: string;
+  retryBackoff?: { initial?: string };
+  claimTimeout?: string;
+  timeLimit?: string;
+  maxInFlight?: string;
+  rateLimit?: { amount?: string; per?: string };
+  acceptableWait?: string;
+  maxWait?: string;
+  afterMaxWait?: string;
+  releasesKey?: boolean;
+}
+
+export interface QueueSettings {
+  queue: string;
+  stages?: StageSettings[];
+  pausedStates?: { state: string }[];
+}
+
+/** What the queue's page provides to the controls of its stages. */
+export interface StageActions {
+  /** Opens the dialog with a stage's settings. */
+  edit: (target: { queue: string; stage: string }) => void;
+  may: (role: string) => boolean;
+  done: () => void;
 }

@@ -19,13 +19,33 @@ function CompletionTime({ times }) {
   </p>`;
 }
 
-/** @param {{ queue: string }} props */
-export function Pipeline({ queue }) {
+/**
+ * The settings of the other queues that next tasks lead to.
+ * @param {string[]} queues
+ */
+function useSettingsOf(queues) {
+  const load = () => Promise.all(queues.map(async queue => (await call("GetQueue", { queue })).settings));
+  return usePolled(load, [JSON.stringify(queues)], 5000);
+}
+
+/**
+ * @typedef {import("./pipeline-types.js").QueueSettings} QueueSettings
+ * @param {{ queue: string, settings: QueueSettings } & import("./pipeline-types.js").StageActions} props
+ */
+export function Pipeline({ queue, settings, edit, may, done }) {
   const [minutes, setMinutes] = useState(60);
   const load = () => call("GetPipeline", { queue, since: `${Date.now() - minutes * 60000}000000` });
-  const { data, error } = usePolled(load, [queue, minutes], 5000);
+  const { data, error, again } = usePolled(load, [queue, minutes], 5000);
   /** @type {import("./pipeline-types.js").Stage[]} */
   const stages = data?.stages ?? [];
+  const others = useSettingsOf([...new Set(stages.map(stage => stage.queue))].filter(name => name !== queue));
+  /** @type {QueueSettings[]} */
+  const allSettings = [settings, ...(others.data ?? [])];
+  const actions = { edit, may, done: () => [done, again, others.again].forEach(refresh => refresh()) };
+  /** @type {(stage: import("./pipeline-types.js").Stage, at: number) => unknown} */
+  const box = (stage, at) =>
+    html`<${StageBox} key=${JSON.stringify([stage.queue, stage.state])} ...${{ stages, at, queue, actions }}
+      settings=${allSettings.find(it => it.queue === stage.queue)} />`;
   const bottleneck = stages.find(stage => stage.isBottleneck);
   /** @param {{ currentTarget: HTMLSelectElement }} event */
   const select = event => setMinutes(Number(event.currentTarget.value));
@@ -41,16 +61,14 @@ export function Pipeline({ queue }) {
       </label>
       <span class="soft">Tasks and workers are current. Median times, failures and routes cover the period.</span>
     </div>
-    <${ErrorBanner} error=${error} />
+    <${ErrorBanner} error=${error ?? others.error} />
     ${
       bottleneck &&
       html`<p>Tasks wait longest in <b>${bottleneck.queue !== queue && `${bottleneck.queue} › `}${bottleneck.state}</b>.</p>`
     }
     <${CompletionTime} times=${data?.completionTime} />
     <div class="pipeline">
-      <ol aria-label="Stages">
-        ${stages.map((it, at) => html`<${StageBox} key=${JSON.stringify([it.queue, it.state])} ...${{ stages, at, queue }} />`)}
-      </ol>
+      <ol aria-label="Stages">${stages.map(box)}</ol>
       <${Arrows} stages=${stages} />
     </div>
     ${data?.hasMore && html`<p class="soft">Only the ${counted(stages.length, "busiest stage")} are shown.</p>`}

@@ -1,4 +1,5 @@
 // The page of one queue: its states, history, settings and groups.
+import { useState } from "../vendor/preact-htm.js";
 import { SLOW_POLL_MS, call, usePolled } from "../core/api.js";
 import { ErrorBanner, Table, Totals, link } from "../core/components.js";
 import { count, countOrDash, failed, micros, number, shortTime, timestamp } from "../core/format.js";
@@ -21,6 +22,7 @@ import { Groups } from "./groups.js";
 import { Pipeline } from "./pipeline.js";
 import { oldestAge } from "./queues.js";
 import { SettingsForm } from "./settings-form.js";
+import { StageDialog, StageList } from "./stage-settings.js";
 
 const EVENT_TITLES = ["#Submitted", "#Claimed", "#Completed", "#Failed", "#Became dead", "#Expired", "#Wait p50 / p99", "#Run p50 / p99"];
 
@@ -70,6 +72,8 @@ export function Queue({ name, may }) {
   const limits = usePolled(() => call("GetLimits", { maxKeys: 3 }), [name], 5000);
   const pause = (pauseFor, pauseReason) => call("SetQueue", { queue: name, paused: pauseReason !== undefined, ...(pauseFor && { pauseFor }), ...(pauseReason && { pauseReason }) });
   const isReadOnly = !may("operate");
+  // The dialog belongs to the page, because a stage may leave the picture or the list while it is edited.
+  const [editedStage, edit] = useState();
   const hasLimits = limits.data?.limits?.some(({ queues }) => !queues?.length || queues.includes(name));
   const isEmpty = about.data && lines.data && !lines.data.lines?.length && Object.keys(settings).every(field => field === "queue");
   // An empty queue may still be in use, for example only at night.
@@ -84,8 +88,10 @@ export function Queue({ name, may }) {
     <${QueueIncidents} queue=${name} isLate=${Boolean(summary.data?.late)} may=${may} />${summary.data && html`<${QueueTotals} summary=${summary.data} />`}
     <div class="row"><${Pause} isPaused=${settings.paused} isEndless=${true} set=${pause} ask=${confirmResume(name, () => stats.waiting)} done=${about.again} disabled=${isReadOnly} />
       <${SubmitTask} queue=${name} may=${may} /><${DeleteLogs} target=${{ queue: name }} disabled=${isReadOnly} /><a href=${link("tasks", "", { queue: name })}>Tasks</a><a href=${link("dead", "", { queue: name })}>Dead tasks</a><a href=${link("workers", "", { queue: name })}>Workers</a></div>
-    ${about.data && html`<${SettingsForm} queue=${name} about=${about.data} done=${about.again} disabled=${isReadOnly} />`}
-    ${summary.data?.hasCustomStates && html`<${Pipeline} queue=${name} />`}
+    ${about.data && html`<${SettingsForm} queue=${name} about=${about.data} done=${about.again} disabled=${isReadOnly}>
+      <${StageList} queue=${name} stages=${settings.stages} edit=${edit} may=${may} done=${about.again} /></${SettingsForm}>`}
+    ${editedStage && html`<${StageDialog} ...${editedStage} may=${may} close=${() => { edit(undefined); about.again(); }} />`}
+    ${summary.data?.hasCustomStates && html`<${Pipeline} queue=${name} settings=${settings} edit=${edit} may=${may} done=${about.again} />`}
     ${!isUnknown && html`<div class="card"><${History} queue=${name} /></div>`}
     <${QueueWorkers} queue=${name} />
     ${summary.data && html`<${summary.data.hasCustomStates ? States : Activity} queue=${name} summary=${summary.data} lines=${lines.data?.lines} />`}

@@ -1,9 +1,9 @@
 // Pausing and resuming one stage of a queue.
 import { call, usePolled } from "../core/api.js";
-import { ErrorBanner, link } from "../core/components.js";
-import { timestamp } from "../core/format.js";
+import { ActionButton, ErrorBanner, link } from "../core/components.js";
+import { formatSeconds, number, timestamp } from "../core/format.js";
 import { html } from "../core/html.js";
-import { Pause, confirmResume, pausedUntil } from "../limits/throttling.js";
+import { PAUSES, Pause, confirmResume, pausedUntil } from "../limits/throttling.js";
 
 /** @typedef {{ state: string, since?: string, pausedUntil?: string, reason?: string }} PausedState */
 /** @typedef {(role: string) => boolean} May */
@@ -22,6 +22,26 @@ function Controls({ queue, stage, isPaused, may, done }) {
   };
   const ask = confirmResume(`the stage ${stage}`, waiting);
   return html`<${Pause} isEndless disabled=${!may("operate")} ...${{ isPaused, set, ask, done }} />`;
+}
+
+/**
+ * A single button, whose dialog asks for the duration and the reason of a pause.
+ * @param {{ queue: string, stage: string, isPaused?: boolean, may: May, done: () => void }} props
+ */
+export function StagePauseButton(props) {
+  const { queue, stage, isPaused, may, done } = props;
+  if (isPaused) return html`<${Controls} ...${props} />`;
+  /** @param {{ seconds: string, reason: string }} form */
+  const run = ({ seconds, reason }) =>
+    call("SetQueue", { queue, pauseState: { state: stage, paused: true, pauseFor: number(seconds), reason: reason.trim() } });
+  const ask = () => `Pause the stage ${stage} of the queue ${queue}? Workers cannot claim its tasks, but running ones continue.`;
+  const fields = () => html`
+    <label>Pause duration<select name="seconds">
+      <option value="0">Until resumed</option>
+      ${PAUSES.map(seconds => html`<option value=${seconds}>${formatSeconds(seconds)}</option>`)}
+    </select></label>
+    <label>Reason<input name="reason" maxlength="255" placeholder="Optional" /></label>`;
+  return html`<${ActionButton} disabled=${!may("operate")} ...${{ run, ask, fields, done }}>Pause</${ActionButton}>`;
 }
 
 /** @param {{ queue: string, pauses?: PausedState[], may: May, done: () => void }} props */
