@@ -200,17 +200,7 @@ fn settings_and_schedules() -> Vec<Kind> {
             max_in_flight_per_group: Some(1),
             max_claims_per_s: Some(3),
             max_waiting: Some(9),
-            stage: Some(durable::SetStage {
-                stage: "submitted".into(),
-                time_limit_s: Some(60),
-                max_in_flight: Some(5),
-                rate_limit: Some(durable::RateLimit {
-                    amount: 9,
-                    per_s: 1,
-                }),
-                releases_key: Some(true),
-                ..durable::SetStage::default()
-            }),
+            stage: Some(stage_settings()),
             ..SetQueue::default()
         }),
         Kind::Regroup(Regroup::default()),
@@ -268,6 +258,20 @@ fn settings_and_schedules() -> Vec<Kind> {
     .into_iter()
     .chain(bulk_operations())
     .collect()
+}
+
+fn stage_settings() -> durable::SetStage {
+    durable::SetStage {
+        stage: "submitted".into(),
+        time_limit_s: Some(60),
+        max_in_flight: Some(5),
+        rate_limit: Some(durable::RateLimit {
+            amount: 9,
+            per_s: 1,
+        }),
+        releases_key: Some(true),
+        ..durable::SetStage::default()
+    }
 }
 
 fn bulk_operations() -> [Kind; 4] {
