@@ -59,6 +59,7 @@ nav:
   - Guides:
       - guides/submitting-tasks.md
       - guides/workers.md
+      - guides/pipelines.md
       - guides/results.md
       - guides/retries.md
       - guides/task-logs.md

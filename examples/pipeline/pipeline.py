@@ -1,4 +1,4 @@
-"""A pipeline of three stages: fetch, transform and store. Each has its own queue and one or more processes.
+"""A pipeline of three stages: fetch, transform and store. Each has one or more processes of its own.
 
 python pipeline.py submit --jobs 100
 python pipeline.py fetch         # likewise transform and store; `all` runs every stage in one process
@@ -14,9 +14,10 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-from corndogs_client import Client, Job, Next, Submit, Worker, run_workers
+from corndogs_client import Client, Job, Move, Submit, Worker, run_workers
 
 ADDRESSES = ["127.0.0.1:5080", "127.0.0.1:5081", "127.0.0.1:5082"]
+QUEUE = "pages"
 MAX_BATCH = 1000
 
 
@@ -25,19 +26,23 @@ async def submit(client: Client, jobs: int) -> None:
     names = [f"job-{uuid.uuid4()}" for _ in range(jobs)]
     for first in range(0, jobs, MAX_BATCH):
         batch = names[first : first + MAX_BATCH]
-        await client.submit_many(Submit("fetch", {"job": name}) for name in batch)
+        await client.submit_many(
+            Submit(QUEUE, {"job": name}, current_state="fetch") for name in batch
+        )
     print(*names, sep="\n", flush=True)
 
 
-async def fetch(job: Job[Any]) -> Next:
-    """Submits the next task atomically with this task's completion, so a crash cannot lose or duplicate a job."""
+async def fetch(job: Job[Any]) -> Move:
+    """Moves the task and replaces its payload atomically, so a crash cannot lose or duplicate a job."""
     await asyncio.sleep(random.uniform(0.01, 0.05))
-    return Next(Submit("transform", {**job.payload, "text": f"what {job.payload['job']} found"}))
+    return Move(
+        "transform", {**job.payload, "text": f"what {job.payload['job']} found"}
+    )
 
 
-def transform(job: Job[Any]) -> Next:
+def transform(job: Job[Any]) -> Move:
     """An ordinary function, which runs in a thread."""
-    return Next(Submit("store", {**job.payload, "text": job.payload["text"].upper()}))
+    return Move("store", {**job.payload, "text": job.payload["text"].upper()})
 
 
 class Store:
@@ -59,15 +64,21 @@ class Store:
 
 async def main() -> None:
     """Runs one role."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("role", choices=["submit", "fetch", "transform", "store", "all"])
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument(
+        "role", choices=["submit", "fetch", "transform", "store", "all"]
+    )
     parser.add_argument(
         "--address",
         action="append",
         metavar="HOST:PORT",
         help="node address; may be repeated (default: ports 5080 to 5082)",
     )
-    parser.add_argument("--jobs", type=int, default=100, help="number of jobs to submit (default: 100)")
+    parser.add_argument(
+        "--jobs", type=int, default=100, help="number of jobs to submit (default: 100)"
+    )
     parser.add_argument(
         "--lease",
         type=float,
@@ -88,11 +99,17 @@ async def main() -> None:
             return await submit(client, options.jobs)
         lease = timedelta(seconds=options.lease)
         workers = {
-            "fetch": Worker(client, "fetch", fetch, lease=lease),
-            "transform": Worker(client, "transform", transform, lease=lease),
-            "store": Worker(client, "store", Store(options.results), lease=lease),
+            "fetch": Worker(client, QUEUE, fetch, state="fetch", lease=lease),
+            "transform": Worker(
+                client, QUEUE, transform, state="transform", lease=lease
+            ),
+            "store": Worker(
+                client, QUEUE, Store(options.results), state="store", lease=lease
+            ),
         }
-        await run_workers(*(workers.values() if options.role == "all" else [workers[options.role]]))
+        await run_workers(
+            *(workers.values() if options.role == "all" else [workers[options.role]])
+        )
 
 
 if __name__ == "__main__":

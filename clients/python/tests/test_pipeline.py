@@ -106,12 +106,11 @@ def test_each_job_comes_out_once(cluster, workers, tmp_path):
     assert len(set(names)) == len(names) == JOBS
 
     until(lambda: len(outcome(results)) >= JOBS, "all results")
-    total = len(STAGES) * JOBS
-    until(lambda: cluster.metric("corndogs_completed_tasks_total") >= total, "all completions")
+    until(lambda: cluster.metric("corndogs_completed_tasks_total") >= JOBS, "all completions")
     assert workers.stop() == [0] * len(workers.processes)
     assert outcome(results) == names
-    # One completion for each stage of each job: nothing was done twice, and nothing is left over.
-    assert cluster.metric("corndogs_completed_tasks_total") == cluster.metric("corndogs_tasks_total") == total
+    # One task and one completion for each job: nothing was duplicated, and nothing is left over.
+    assert cluster.metric("corndogs_completed_tasks_total") == cluster.metric("corndogs_tasks_total") == JOBS
     for path in results.glob("*.json"):
         found = json.loads(path.read_text(encoding="utf-8"))
         assert found == {"job": path.stem, "text": f"WHAT {path.stem.upper()} FOUND"}

@@ -53,7 +53,7 @@ def readme_block(beginning):
 def test_readme_order_passes_both_workers_and_appears_over_http_in_metrics_and_in_a_generated_client(nodes, server, tmp_path):
     reader = Reader(tmp_path, *nodes)
     reader.ports = [server.port]
-    reader.follow(readme_block("corndogs task submit -q orders"))
+    reader.follow(readme_block("corndogs queue set orders"))
     reader.follow(readme_block("curl"))
     assert '"stateCounts":{"shipped":"1"}' in reader.output.read_text()
     [series] = re.findall(r"`(corndogs_\w+\{.*?\})`", (ROOT / "README.md").read_text(encoding="utf-8"))

@@ -103,8 +103,8 @@ SHOWS = {
     "GetNextTask(": "grep hello $OUTPUT",
     "curl -sf --json": "grep hello $OUTPUT",
     "Worker(client": "corndogs queue names | grep publish",
-    "pipeline.py fetch": "corndogs queue names | grep transform",
-    "pipeline.py transform": "corndogs queue names | grep store",
+    "pipeline.py fetch": "corndogs queue counts --by-state -q pages | grep transform",
+    "pipeline.py transform": "corndogs queue counts --by-state -q pages | grep store",
     "pipeline.py store": "ls results | grep json",
     "relay --postgres postgresql://shop@db.example/shop\n": "corndogs queue names | grep mail",
 }
