@@ -26,18 +26,14 @@ async def submit(client: Client, jobs: int) -> None:
     names = [f"job-{uuid.uuid4()}" for _ in range(jobs)]
     for first in range(0, jobs, MAX_BATCH):
         batch = names[first : first + MAX_BATCH]
-        await client.submit_many(
-            Submit(QUEUE, {"job": name}, current_state="fetch") for name in batch
-        )
+        await client.submit_many(Submit(QUEUE, {"job": name}, current_state="fetch") for name in batch)
     print(*names, sep="\n", flush=True)
 
 
 async def fetch(job: Job[Any]) -> Move:
     """Moves the task and replaces its payload atomically, so a crash cannot lose or duplicate a job."""
     await asyncio.sleep(random.uniform(0.01, 0.05))
-    return Move(
-        "transform", {**job.payload, "text": f"what {job.payload['job']} found"}
-    )
+    return Move("transform", {**job.payload, "text": f"what {job.payload['job']} found"})
 
 
 def transform(job: Job[Any]) -> Move:
@@ -64,21 +60,15 @@ class Store:
 
 async def main() -> None:
     """Runs one role."""
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument(
-        "role", choices=["submit", "fetch", "transform", "store", "all"]
-    )
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("role", choices=["submit", "fetch", "transform", "store", "all"])
     parser.add_argument(
         "--address",
         action="append",
         metavar="HOST:PORT",
         help="node address; may be repeated (default: ports 5080 to 5082)",
     )
-    parser.add_argument(
-        "--jobs", type=int, default=100, help="number of jobs to submit (default: 100)"
-    )
+    parser.add_argument("--jobs", type=int, default=100, help="number of jobs to submit (default: 100)")
     parser.add_argument(
         "--lease",
         type=float,
@@ -100,16 +90,10 @@ async def main() -> None:
         lease = timedelta(seconds=options.lease)
         workers = {
             "fetch": Worker(client, QUEUE, fetch, state="fetch", lease=lease),
-            "transform": Worker(
-                client, QUEUE, transform, state="transform", lease=lease
-            ),
-            "store": Worker(
-                client, QUEUE, Store(options.results), state="store", lease=lease
-            ),
+            "transform": Worker(client, QUEUE, transform, state="transform", lease=lease),
+            "store": Worker(client, QUEUE, Store(options.results), state="store", lease=lease),
         }
-        await run_workers(
-            *(workers.values() if options.role == "all" else [workers[options.role]])
-        )
+        await run_workers(*(workers.values() if options.role == "all" else [workers[options.role]]))
 
 
 if __name__ == "__main__":
