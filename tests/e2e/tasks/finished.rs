@@ -285,6 +285,38 @@ async fn rerun_copies_the_options_once_and_is_audited() {
 }
 
 #[tokio::test]
+async fn rerun_of_a_moved_task_has_the_policy_of_its_submit() {
+    let server = Server::start().await;
+    let api = &mut server.api().await;
+    let settings = SetQueueRequest {
+        queue: "mail".into(),
+        payload_retention: Some(3600),
+        default_max_attempts: Some(5),
+        ..Default::default()
+    };
+    api.client.set_queue(settings).await.unwrap();
+    for (max_attempts, is_default, expected) in [(1, false, 1), (0, false, 0), (25, true, 5)] {
+        let request = SubmitTaskRequest {
+            max_attempts,
+            queue_max_attempts: Some(is_default),
+            ..order("mail", "")
+        };
+        let task = api.submit(request).await.unwrap();
+        for stage in ["paid", "packed"] {
+            let update = UpdateTaskRequest {
+                uuid: task.uuid.clone(),
+                new_state: stage.into(),
+                ..Default::default()
+            };
+            assert_eq!(api.update(update).await.unwrap().unwrap().max_attempts, 5);
+        }
+        api.complete(completion(&task)).await.unwrap().unwrap();
+        let copy = api.client.rerun_task(rerun_of(&task)).await.unwrap();
+        assert_eq!(copy.into_inner().task.unwrap().max_attempts, expected);
+    }
+}
+
+#[tokio::test]
 async fn lookup_and_rerun_need_roles_on_the_queue() {
     let rules = caller("ops", &role("operate", "mail"))
         + &caller("reader", &role("read", "mail"))

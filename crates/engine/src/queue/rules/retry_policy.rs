@@ -79,8 +79,16 @@ pub(crate) fn enter_stage(view: &impl View, mut task: Task) -> Task {
     task.reset_failures();
     let producer = task.producer_policy();
     task.extras.edit(|extras| {
+        let has_attempts = producer.max_attempts > 0;
         let has_backoff = producer.backoff.is_some() || extras.has_no_backoff;
-        extras.retry_defaults = RetryDefaults::new(producer.max_attempts > 0, has_backoff);
+        let (defaults, demoted) = (extras.retry_defaults, extras.demoted_policy);
+        extras.demoted_policy = RetryDefaults::new(
+            demoted.has_attempts()
+                || extras.has_unlimited_attempts
+                || (has_attempts && !defaults.has_attempts()),
+            demoted.has_backoff() || (has_backoff && !defaults.has_backoff()),
+        );
+        extras.retry_defaults = RetryDefaults::new(has_attempts, has_backoff);
         extras.has_unlimited_attempts = false;
         extras.handler.max_attempts = 0;
     });

@@ -199,6 +199,8 @@ rare_fields! {
     LimitedStage limited_stage: Name;
     /// Whether it has given up its ordering key after a claim, and has not taken it again.
     ReleasedKey has_released_key: bool;
+    /// The parts of its producer's retry policy that were explicit until it moved, and are so again in a rerun.
+    DemotedPolicy demoted_policy: RetryDefaults;
 }
 
 impl Extras {

@@ -104,7 +104,11 @@ fn to_request(task: &Task, payload: Bytes) -> SubmitTaskRequest {
     });
     let (current_state, auto_target_state) = initial_states(task);
     let (policy, defaults) = (task.producer_policy(), extras.retry_defaults);
-    let declare = |is_default: bool, is_off: bool| (is_default || is_off).then_some(is_default);
+    let demoted = extras.demoted_policy;
+    let is_attempts_explicit = extras.has_unlimited_attempts || demoted.has_attempts();
+    let is_backoff_explicit = extras.has_no_backoff || demoted.has_backoff();
+    let declare =
+        |is_default: bool, is_explicit: bool| (is_default || is_explicit).then_some(!is_explicit);
     SubmitTaskRequest {
         queue: task.queue.to_string(),
         current_state,
@@ -114,9 +118,9 @@ fn to_request(task: &Task, payload: Bytes) -> SubmitTaskRequest {
         priority: task.priority,
         unique_key: task.original_unique_key().to_string(),
         max_attempts: policy.max_attempts,
-        queue_max_attempts: declare(defaults.has_attempts(), extras.has_unlimited_attempts),
+        queue_max_attempts: declare(defaults.has_attempts(), is_attempts_explicit),
         retry_backoff: policy.backoff.map(responses::backoff_to_proto),
-        queue_retry_backoff: declare(defaults.has_backoff(), extras.has_no_backoff),
+        queue_retry_backoff: declare(defaults.has_backoff(), is_backoff_explicit),
         keep_result: extras.keeps_result,
         costs: responses::units_to_proto(&extras.costs.unwrap_or_default().most),
         payload,
