@@ -5,9 +5,9 @@
 //! which claims find it behind any number of tasks with a higher priority. Its own position in the claim order doesn't
 //! change, so it gains nothing over other keys.
 //!
-//! A task that has released its key takes it again only if it is free, or else with its next claim. So a key gets
-//! several holders only when regrouping merges keys. They then take turns, since only a running or delayed holder
-//! blocks another one.
+//! A task that has released its key takes it again only if the key is free and the task is not dead, or else with its
+//! next claim. So a key gets several holders only when regrouping merges keys. They then take turns, since only a
+//! running or delayed holder blocks another one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -89,7 +89,9 @@ fn to_moved(view: &impl View, task: &Task, held: bool) -> Option<Task> {
     if !task.extras.is_in_order || task.is_in_flight() || !may_change(view, task, held) {
         return None;
     }
-    let holds = may_hold(view, task) && (held || is_key_free(view, task));
+    // Otherwise, the timing of its death would decide whether a task that others may overtake stops its key.
+    let takes_free_key = || !task.is_dead() && is_key_free(view, task);
+    let holds = may_hold(view, task) && (held || takes_free_key());
     (holds || !task.extras.has_released_key).then(|| with_key(task, holds, !holds))
 }
 

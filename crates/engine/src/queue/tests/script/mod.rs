@@ -124,6 +124,7 @@ scripts!(
     mismatches,
     operators,
     ordering_until_finished,
+    ordering_with_other_rules,
     joins,
     joins_chains,
     joins_failed_parts,
@@ -681,7 +682,7 @@ impl Script {
                 uuids: read_uuids(args)?,
             }),
             "set" => Kind::SetQueue(read_settings(args)?),
-            "stage" => Kind::SetQueue(args::read_stage(args)?),
+            "set_stage" => Kind::SetQueue(args::read_stage(args)?),
             "regroup" => Kind::Regroup(durable::Regroup {
                 queue: args.take_key("queue").unwrap_or("default").into(),
                 limit: read_number(args, "limit")?.try_into()?,
