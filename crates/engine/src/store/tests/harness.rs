@@ -18,7 +18,8 @@ use crate::store::rows::DocumentKey;
 use crate::store::rows::MIN_BLOB_BYTES;
 use crate::store::rows::{
     BucketKey, Costs, Direction, ExpiringRow, Extras, HashedBytes, Label, Link, LinkDirection,
-    LinkKey, Name, Position, SharedExtras, Task, TaskList, Timer, Transition, TransitionKind,
+    LinkKey, Name, Position, SharedExtras, StageWait, Task, TaskList, Timer, Transition,
+    TransitionKind,
 };
 use crate::store::{Change, MemoryStore, Store, StoreOptions, TimerRange, View, ViewMut};
 
@@ -236,6 +237,10 @@ impl Log {
                 run: RUNS[usize::from(kind / 4) % 3].into(),
                 is_in_order: !kind.is_multiple_of(4) && kind & 64 > 0,
                 costs: (kind & 32 > 0).then(|| Box::new(costs(kind))),
+                stage_wait: (kind & 2 > 0).then(|| {
+                    let (since, max_s) = (Now::from_ns(now_ns), 1 + i64::from(kind % 7));
+                    Box::new(StageWait { since, max_s })
+                }),
                 ..Extras::default()
             };
             task.extras = extras.into();

@@ -15,7 +15,7 @@ use crate::store::rows::TaskCondition;
 use crate::store::{MemoryStore, View};
 use crate::version::NEWEST;
 
-fn order(queue: &str, keys: &str, dead_stops_order: bool) -> Kind {
+pub fn order(queue: &str, keys: &str, dead_stops_order: bool) -> Kind {
     Kind::SetQueue(SetQueue {
         queue: queue.into(),
         order_by: Some(OrderBy { keys: names(keys) }),
@@ -37,7 +37,7 @@ fn release(queue: &str, stage: &str, releases_key: bool) -> Kind {
     })
 }
 
-fn step(history: &mut History, number: usize) {
+pub(super) fn step(history: &mut History, number: usize) {
     let History { both, chance, .. } = history;
     let queue = chance.pick(&QUEUES);
     let kinds = match chance.below(40) {

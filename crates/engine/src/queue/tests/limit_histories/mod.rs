@@ -1,6 +1,7 @@
 //! Random histories of limits, fair scheduling and ordering. After each command, an independent oracle checks the claimed tasks,
 //! and the reference rules and the store's trees must agree. At the end, all queues must drain and all usage must be released.
 
+mod deadlines;
 mod declined;
 mod fairness;
 mod handlers;
