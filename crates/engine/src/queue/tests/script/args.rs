@@ -95,7 +95,7 @@ pub fn read_settings(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
     })
 }
 
-/// Only given settings change: `stage paid queue=q max_attempts=3 rate_limit="5/1" clear=yes`.
+/// Only given settings change: `set_stage paid queue=q max_attempts=3 rate_limit="5/1" clear=yes`.
 pub fn read_stage(args: &mut ArgumentConsumer) -> Result<durable::SetQueue> {
     let stage = durable::SetStage {
         stage: args.next_pos().ok_or("no stage")?.into(),
