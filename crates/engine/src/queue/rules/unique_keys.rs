@@ -57,10 +57,14 @@ pub(crate) fn find_holder(
     }
 }
 
-/// Takes the unique key away from its holder if the holder is dead.
+/// Takes the unique key away from its holder if the holder is dead. A dead task that was about to get the key stops waiting for it.
 pub(crate) fn take_key_from_dead(view: &impl View, holder: &Arc<Task>) -> Option<Change> {
     if !holder.is_dead() || !view.has(version::DEAD_TASKS_LOSE_KEYS) {
         return None;
+    }
+    if holder.extras.behind.is_some() {
+        let (before, after) = (holder.clone(), Arc::new(unblocked(view, holder)));
+        return Some(Change::Replace { before, after });
     }
     Some(amend(holder.clone(), |extras| {
         extras.lost_key = std::mem::take(&mut extras.unique_key);
@@ -453,22 +457,25 @@ pub(crate) fn release_key(view: &impl View, ended: EndedHolder) -> Result<Vec<Ch
     let dead = view.live(ended.uuid)?;
     let dead = dead.filter(|dead| dead.unique_key().is_some());
     let freed = dead.and_then(|dead| take_key_from_dead(view, &dead));
-    let now = view.header().now;
-    let mut after = Task::clone(&before);
-    let planned_ns = before
+    let mut after = unblocked(view, &before);
+    after
         .extras
-        .behind
-        .as_ref()
-        .map_or(0, |behind| behind.not_before_ns);
+        .edit(|extras| extras.unique_key = std::mem::take(&mut extras.lost_key));
+    let after = Arc::new(after);
+    let changes = freed.into_iter().chain([Change::Replace { before, after }]);
+    Ok(changes.collect())
+}
+
+/// The row of a task that no longer waits behind another. It does not have the key yet.
+fn unblocked(view: &impl View, before: &Task) -> Task {
+    let now = view.header().now;
+    let mut after = before.clone();
+    let behind = before.extras.behind.as_ref();
+    let planned_ns = behind.map_or(0, |behind| behind.not_before_ns);
     if before.blocked_join().is_none() {
         // Time spent waiting for the key doesn't count as waiting for a worker.
         after.delay(now, planned_ns.max(now.wall_ns));
     }
-    after.extras = after.extras.with(|extras| {
-        extras.behind = None;
-        extras.unique_key = std::mem::take(&mut extras.lost_key);
-    });
-    let after = Arc::new(after);
-    let changes = freed.into_iter().chain([Change::Replace { before, after }]);
-    Ok(changes.collect())
+    after.extras.edit(|extras| extras.behind = None);
+    after
 }

@@ -204,6 +204,11 @@ fn queue_exceeds_its_acceptable_wait_only_after_it() {
         acceptable_wait_s: Some(3600),
         ..SetQueue::default()
     };
+    let raise = crate::proto::durable::RaiseVersion {
+        version: crate::version::NEWEST,
+        ..Default::default()
+    };
+    run(&mut store, START_NS, vec![Kind::RaiseVersion(raise)]);
     run(&mut store, START_NS, vec![Kind::SetQueue(set)]);
     assert_eq!(exceeds(&store, 59), Some(false));
     assert_eq!(exceeds(&store, 61), Some(true));

@@ -143,5 +143,5 @@ fn the_oldest_of_very_many_groups_is_found_quickly() {
     let mut looks = 100;
     let oldest = oldest_submit_time(&*state, "queue", "submitted", &mut looks).unwrap();
     assert_eq!(oldest, Some((1_000_000 - GROUPS as i64 + 1, false)));
-    assert_eq!(looks, 97, "one lookup per priority");
+    assert_eq!(looks, 98, "one lookup per further priority");
 }
