@@ -54,26 +54,21 @@ fn check_key(changes: &LimitHistory, key: &str, holds: &[Reservation], findings:
         let now_us = last.claim.end_us;
         active.retain(|hold| hold.until_us() > now_us);
         active.push(last);
+        let to = last.claim.returned;
         let counted: Vec<&Reservation> = active
             .iter()
             .copied()
             .filter(|hold| hold.usage_at(now_us) > 0)
+            // A rate limit doesn't know the claims from before its creation.
+            .filter(|hold| changes.limit.per_s == 0 || changes.is_enforced(hold.claim.invoked, to))
             .collect();
-        let begun = counted.iter().map(|hold| hold.claim.invoked);
-        let (Some(first), Some(latest)) = (begun.clone().min(), begun.max()) else {
+        let Some(latest) = counted.iter().map(|hold| hold.claim.invoked).max() else {
             continue;
-        };
-        let to = last.claim.returned;
-        // A limit that was made later doesn't know earlier claims.
-        let from = if changes.limit.per_s > 0 {
-            first
-        } else {
-            latest
         };
         let Some((_, most)) = changes.amount_range(key, latest, to) else {
             continue;
         };
-        if !changes.is_enforced(from, to) {
+        if !changes.is_enforced(latest, to) {
             continue;
         }
         findings.count_checked();

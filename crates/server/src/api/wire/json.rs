@@ -85,7 +85,7 @@ pub fn time_field_kind(field: &str) -> Option<TimeFieldKind> {
             TimeFieldKind::Time
         }
         "cap" | "initial" | "expiresin" | "pausefor" | "per" | "retryafter" | "steplengths"
-        | "ttl" | "exceededtimelimit" => TimeFieldKind::Seconds,
+        | "ttl" | "exceededtimelimit" | "maxwait" => TimeFieldKind::Seconds,
         "waitms" | "agems" => TimeFieldKind::Milliseconds,
         name if name.ends_with("timeout") || is_duration_setting(name) => TimeFieldKind::Seconds,
         _ => return None,
