@@ -178,7 +178,12 @@ fn extension(held: &Task, done: Option<i64>) -> ExtendTaskRequest {
 
 #[tokio::test(flavor = "current_thread")]
 async fn a_report_in_flight_does_not_replace_the_progress_of_a_later_extension() {
-    let cluster = Cluster::start_with_stable_leader(3).await;
+    // Several threads may start the two calls in either order.
+    let cluster = Cluster::start_with(3, |setup| {
+        let setup = setup.arg("--election-timeout", "6s");
+        setup.arg("--io-threads", "0")
+    })
+    .await;
     cluster.wait_for_newest_version().await;
     for node in 1..=3 {
         let mut api = cluster.api(node);
