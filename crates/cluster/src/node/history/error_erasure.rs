@@ -19,6 +19,8 @@ use corndogs_protocol::version;
 /// The tasks or buckets that are read while the state is locked, and the size of those tasks.
 const PAGE_ROWS: usize = 200;
 const PAGE_BYTES: u64 = 1 << 20;
+/// A page of a queue's list reads every state, so a queue with more is searched among all live tasks.
+const MAX_LISTED_STATES: usize = 100;
 
 impl Node {
     /// Erases the errors of a queue's tasks, or `only` of one, and returns the number of tasks that had any.
@@ -112,6 +114,16 @@ impl Scan<'_> {
         if let Some(uuid) = self.only {
             self.candidates.push_back((uuid, 0));
             return Ok(archive);
+        }
+        let counts = view.counts().queue(self.queue);
+        if counts.is_some_and(|counts| counts.states.len() > MAX_LISTED_STATES) {
+            let page = view.live_after(after, Direction::Forward, PAGE_ROWS)?;
+            let queue = self.queue;
+            let ours = page.tasks.iter().filter(|task| *task.queue == *queue);
+            self.candidates.extend(ours.map(|task| (task.uuid, 0)));
+            return Ok(page
+                .resume
+                .map_or(archive, |last| Position::Live(Some(last))));
         }
         let list = TaskList::Queue { queue: self.queue };
         let page = view.list_page(list, after, Direction::Forward, PAGE_ROWS)?;

@@ -93,14 +93,29 @@ fn newly_limited_keys(view: &impl View, set: &SetLimit) -> usize {
 
 /// Whether no two tasks of a sample share their values for these keys. Counting all values would take too long.
 fn has_key_per_task(view: &impl View, queue: &str, keys: &[String]) -> bool {
-    let list = TaskList::Queue { queue };
-    let Ok(page) = view.list_page(list, None, Direction::Forward, SAMPLE_TASKS) else {
-        return false;
-    };
+    let sample = sample_tasks(view, queue).unwrap_or_default();
     let mut seen = HashSet::new();
-    let mut tasks = page.uuids.iter().filter_map(|uuid| view.live(*uuid).ok()?);
+    let mut tasks = sample.iter().filter_map(|uuid| view.live(*uuid).ok()?);
     tasks.all(|task| seen.insert(grouping::join_values(keys, &task.extras, true)))
         && seen.len() > FEW_PER_QUEUE
+}
+
+/// A page of a queue's list reads every state, so a queue with many is sampled among the oldest and newest of all tasks.
+fn sample_tasks(view: &impl View, queue: &str) -> Option<HashSet<Uuid>> {
+    if !has_many_states(view, queue) {
+        let list = TaskList::Queue { queue };
+        let page = view
+            .list_page(list, None, Direction::Forward, SAMPLE_TASKS)
+            .ok()?;
+        return Some(page.uuids.into_iter().collect());
+    }
+    let mut sample = HashSet::new();
+    for direction in [Direction::Forward, Direction::Backward] {
+        let page = view.live_after(None, direction, SAMPLE_TASKS).ok()?;
+        let ours = page.tasks.iter().filter(|task| *task.queue == *queue);
+        sample.extend(ours.map(|task| task.uuid));
+    }
+    Some(sample)
 }
 
 /// Whether a step adds more keys than it frees. One that only shortens keys, as after the removal of a setting, doesn't.

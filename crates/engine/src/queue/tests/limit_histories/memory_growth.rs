@@ -191,6 +191,20 @@ fn only_a_setting_with_a_key_for_each_task_is_oversized() {
 }
 
 #[test]
+fn a_queue_with_many_states_is_sampled_too() {
+    let mut both = backlog(&[]);
+    both.submit_all((100..200).map(|number| Submit {
+        current_state: format!("awaiting-{number}"),
+        ..order("q", number)
+    }));
+    both.submit_all((0..10).map(|number| order("other", number)));
+    for (key, expected) in [("order", true), ("tenant", false)] {
+        let needed = oversized_setting(&*both.store().lock(), &order_by("q", &[key]), 1000);
+        assert_eq!(needed.is_some(), expected, "{key}");
+    }
+}
+
+#[test]
 fn regrouping_counts_as_growth_only_if_it_adds_to_many_keys() {
     let mut both = backlog(&[]);
     let adds = |both: &TwoStores| {
