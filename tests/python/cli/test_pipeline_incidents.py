@@ -315,6 +315,55 @@ def test_backlog_names_the_paused_stage_whose_retry_holds_an_ordering_key(tmp_pa
         assert any("in the stage new" in text and "the stage paid is paused" in text for text in open_incidents(stage))
 
 
+@pytest.mark.parametrize(("state", "why"), [("paid", "the stage paid is paused"), ("dead", "is dead"), ("held", "rests in the stage held")])
+def test_stage_is_not_blamed_for_a_key_that_is_held_elsewhere(tmp_path, state, why):
+    with serve_webhook() as webhook, Stage(tmp_path / "server", webhook, OPTIONS) as stage:
+        q = Queue(stage, "orders")
+        q.set("--order-by", "account")
+        stage.node.submit(q.name, 3, currentState="new", metadata={"account": "7"})
+        move(q, claim(q, "new"), state)
+        if state == "paid":
+            stage.node.run("queue", "pause", q.name, "--state", state, "--reason", "maintenance")
+        stage.clock.advance(5 * 60)
+        assert claim(q, "new") == []
+        texts = open_incidents(stage)
+        [late] = [text for text in texts if "in the stage new" in text]
+        assert why in late
+        assert "free slots" not in late
+        assert any("maintenance" in text for text in texts) == (state == "paid")
+        assert not any(one.get("isBottleneck") for one in stage.node.call("GetPipeline", queue=q.name)["stages"])
+
+
+def fail(q, state):
+    for task in claim(q, state):
+        q.node.call("FailTask", uuid=task["uuid"], message="bang")
+
+
+def test_failures_in_several_stages_count_each_task_once_and_name_every_stage(tmp_path):
+    with serve_webhook() as webhook, Stage(tmp_path / "server", webhook, OPTIONS) as stage:
+        q = Queue(stage, "orders")
+        q.submit(6, currentState="new")
+        fail(q, "new")
+        stage.clock.advance(10)
+        move(q, until(lambda: claim(q, "new"), "the retries"), "paid")
+        fail(q, "paid")
+        [text] = [text for text in open_incidents(stage) if "bang" in text]
+        assert text.startswith("6 tasks ")
+        assert "in the stages new and paid" in text
+
+
+def test_dead_causes_describe_only_dead_tasks(tmp_path):
+    with serve_webhook() as webhook, Stage(tmp_path / "server", webhook, OPTIONS) as stage:
+        q = Queue(stage, "orders")
+        for tenant, attempts in [("gone", 1), ("alive", 5)]:
+            stage.node.submit(q.name, 4, currentState="new", maxAttempts=attempts, metadata={"tenant": tenant})
+            fail(q, "new")
+        [cause] = stage.node.call("ListCauses", onlyDead=True)["causes"]
+        [tenants] = [one["most"] for one in cause["values"] if one["key"] == "tenant"]
+        assert tenants == [{"value": "gone", "tasks": "4"}]
+        assert stage.node.call("GetTaskStateByID", uuid=cause["lastUuid"])["task"]["currentState"] == "dead"
+
+
 def test_metrics_describe_each_stage_of_a_pipeline(tmp_path):
     with serve_webhook() as webhook, Stage(tmp_path / "server", webhook) as stage:
         q = Queue(stage, "orders")

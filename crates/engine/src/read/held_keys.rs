@@ -53,6 +53,16 @@ pub fn find_blocker(
     view.next_in_group(&member, None)
 }
 
+/// The state of the task that blocks an ordering key while it is not running.
+pub(super) fn holder_state(view: &dyn View, queue: &str, key: &str) -> Option<Name> {
+    let lanes = lanes_of(view, queue, key);
+    let mut holders = lanes.iter().filter(|it| group_key::is_holder_lane(it.1));
+    let holder = holders.find(|it| it.2.live > it.2.in_flight);
+    let state = holder.map(|it| it.0);
+    let state = state.or_else(|| blocking_lane(view, queue, &lanes).map(|it| it.0));
+    state.cloned()
+}
+
 /// A state, a group and their counts.
 type Lane<'a> = (&'a Name, &'a Name, LaneCount);
 

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use super::lane_heads::{self, MAX_PRIORITIES};
-use super::longest_wait;
+use super::{held_keys, longest_wait, wait_reasons};
 use crate::queue::rules::return_state;
-use crate::store::rows::{Name, Task, is_custom_state};
+use crate::store::rows::{DEAD, Name, Task, is_custom_state};
 use crate::store::stats::{Event, Resolution, SubjectKind};
 use crate::store::{StoreError, View};
 
@@ -17,6 +17,17 @@ const QUESTION: &str = "corndogs.question";
 /// them, so that the statistics are read only once.
 #[derive(Clone, Default)]
 pub struct ClaimedLanes(Arc<OnceLock<BTreeMap<Name, BTreeSet<Name>>>>);
+
+/// Why the task that holds an ordering key doesn't move on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StalledHolder {
+    /// It is dead.
+    Dead,
+    /// It waits in this paused stage.
+    Paused(Name),
+    /// It waits in this state, from which no worker has ever claimed.
+    Resting(Name),
+}
 
 /// Examines the queues of one view.
 pub struct IntendedWaits<'a> {
@@ -108,6 +119,50 @@ impl<'a> IntendedWaits<'a> {
     pub fn longest(&self, queue: &str, state: &str) -> Result<Option<i64>, StoreError> {
         let mut looks = MAX_PRIORITIES;
         longest_wait::of_lane(self.view, (queue, state), &mut looks, |_| true)
+    }
+
+    /// The stalled task in another state that holds the ordering key of a state's first task.
+    ///
+    /// # Errors
+    /// If the view can't be read.
+    pub fn stalled_holder(
+        &self,
+        queue: &str,
+        state: &str,
+    ) -> Result<Option<StalledHolder>, StoreError> {
+        let control = self.view.controls().get(queue);
+        if control.is_none_or(|it| it.settings.order_by.is_empty()) {
+            return Ok(None);
+        }
+        let first = lane_heads::waiting_tasks(self.view, queue, state)(None)?;
+        Ok(first.and_then(|task| self.stalled_holder_of(&task)))
+    }
+
+    fn stalled_holder_of(&self, task: &Task) -> Option<StalledHolder> {
+        let key = wait_reasons::ordering_key(self.view, task);
+        if key.is_empty() {
+            return None;
+        }
+        let state = held_keys::holder_state(self.view, &task.queue, key)?;
+        if state == task.current_state {
+            None
+        } else if *state == *DEAD {
+            Some(StalledHolder::Dead)
+        } else if self.view.controls().is_state_paused(&task.queue, &state) {
+            Some(StalledHolder::Paused(state))
+        } else {
+            (!self.is_claimed(&task.queue, &state)).then_some(StalledHolder::Resting(state))
+        }
+    }
+
+    /// Like [`IntendedWaits::longest`], but without the tasks that wait behind a [`StalledHolder`].
+    ///
+    /// # Errors
+    /// If the view can't be read.
+    pub fn longest_unblocked(&self, queue: &str, state: &str) -> Result<Option<i64>, StoreError> {
+        let mut looks = MAX_PRIORITIES;
+        let is_free = |task: &Task| self.stalled_holder_of(task).is_none();
+        longest_wait::of_lane(self.view, (queue, state), &mut looks, is_free)
     }
 
     /// When the longest of the other waits in these states began, in nanoseconds since 1970.

@@ -72,6 +72,13 @@ impl FailedTask {
         transitions.find(|one| is_failure(one))
     }
 
+    /// Its last failure before its latest move.
+    pub fn failure_before_move(&self) -> Option<&Transition> {
+        let transitions = self.history.newest_first();
+        let mut earlier = transitions.skip_while(|one| one.kind != TransitionKind::Updated);
+        earlier.find(|one| is_failure(one))
+    }
+
     /// The earliest of its counted failures that its history retains.
     pub fn first_failure(&self) -> Option<&Transition> {
         let failures = self.history.newest_first().filter(|one| is_failure(one));

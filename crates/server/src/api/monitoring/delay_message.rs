@@ -130,20 +130,6 @@ impl Blockers {
             && awaited.all(|state| self.claimed_states.contains(state))
     }
 
-    /// A task that awaits its retry keeps its ordering key, so the pause of its stage can block the others.
-    fn describe_paused_holder(&self, queue: &QueueSummary) -> Option<String> {
-        queue
-            .settings
-            .as_ref()
-            .filter(|it| !it.order_by.is_empty())?;
-        let mut stages = self.stages.iter();
-        let paused = stages.find(|it| it.is_claimed && it.intent == Some(Intent::Paused))?;
-        Some(format!(
-            "the stage {} is paused, and tasks that await a retry there keep their ordering keys",
-            paused.state
-        ))
-    }
-
     fn describe_functions(&self) -> String {
         let tasks = match self.paused_function_tasks() {
             0 => return String::new(),
@@ -282,11 +268,6 @@ impl DelayContext<'_> {
                 now_ns: self.now_ns,
             };
             facts.extend(message.describe(&late.collect::<Vec<_>>()));
-            facts.extend(
-                blockers
-                    .describe_paused_holder(queue)
-                    .filter(|_| has_backlog),
-            );
         }
         facts.push(describe_limits(queue));
         facts

@@ -8,7 +8,7 @@ use crate::diagnostics::incident_log::{Entry, IncidentLog, Part, notices};
 use crate::diagnostics::worker_roster::Roster;
 use crate::read::acceptable_wait::AcceptableWait;
 use crate::read::delay_analysis::DelayAnalysis;
-use crate::read::intended_waits::IntendedWaits;
+use crate::read::intended_waits::{IntendedWaits, StalledHolder};
 use crate::read::overview::QueueSummary;
 use crate::read::stage_waits::{self, Intent, QueueHistory, StageWait, loops};
 use crate::store::rows::{Name, is_custom_state};
@@ -29,6 +29,8 @@ pub struct LateStage {
     pub is_claimed: bool,
     /// The stage whose workers used to get its tasks.
     pub instead_of: Option<Name>,
+    /// What holds the ordering key of its first task.
+    pub behind: Option<StalledHolder>,
     pub analysis: DelayAnalysis,
     pub median_run_us: Option<u64>,
     /// A task that keeps returning to it, and how often it has.
@@ -118,6 +120,7 @@ fn examine<'a>(
             Some(_) => None,
         },
         is_claimed: intended.is_claimed(&queue.name, &stage.state),
+        behind: intended.stalled_holder(&queue.name, &stage.state)?,
         state: stage.state.clone(),
         tasks: stage.tasks,
         intent: stage.intent,

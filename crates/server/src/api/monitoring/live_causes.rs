@@ -238,7 +238,7 @@ pub(crate) fn cause_to_proto<'a>(
         ..Cause::default()
     };
     let mut all = MetadataCounts::default();
-    for (queue, group) in queues {
+    for (queue, group) in queues.filter(|(_, group)| !only_dead || group.dead > 0) {
         let retried = if only_dead { 0 } else { group.retried };
         if group.dead + retried > 0 {
             sum.queues.push(CauseInQueue {
@@ -253,12 +253,19 @@ pub(crate) fn cause_to_proto<'a>(
         if sum.first_time == 0 || group.first_ns < sum.first_time {
             sum.first_time = group.first_ns;
         }
-        if group.last_ns >= sum.last_time {
-            sum.last_time = group.last_ns;
-            sum.last_error = group.last_error.to_string();
-            sum.last_uuid = group.last_uuid.to_string();
+        let (last_ns, last_error, last_uuid) = match only_dead {
+            true => (group.last_death_ns, &group.last_death.0, group.last_death.1),
+            false => (group.last_ns, &group.last_error, group.last_uuid),
+        };
+        if last_ns >= sum.last_time {
+            sum.last_time = last_ns;
+            sum.last_error = last_error.to_string();
+            sum.last_uuid = last_uuid.to_string();
         }
-        all.merge(&group.values);
+        all.merge(match only_dead {
+            true => &group.dead_values,
+            false => &group.values,
+        });
     }
     sum.queues
         .sort_by_key(|queue| Reverse(queue.dead + queue.retried));

@@ -7,6 +7,7 @@ use super::late_stages::LateStage;
 use super::worker_messages::{IDLE_PUSH, describe_load, describe_overdue, describe_slowdown};
 use crate::api::convert::formatting::{format_count, format_list};
 use crate::diagnostics::worker_roster::{QueueWorkers, Roster};
+use crate::read::intended_waits::StalledHolder;
 use crate::read::stage_waits::Intent;
 
 /// The maximum number of a queue's stages that its message describes.
@@ -16,6 +17,15 @@ pub fn describe_task(uuid: Uuid, is_named: bool) -> String {
     match is_named {
         true => format!("task {uuid}"),
         false => "a task".to_owned(),
+    }
+}
+
+fn describe_holder(holder: &StalledHolder) -> String {
+    let behind = "behind a task with the same ordering key";
+    match holder {
+        StalledHolder::Dead => format!("{behind} that is dead"),
+        StalledHolder::Paused(stage) => format!("{behind}, because the stage {stage} is paused"),
+        StalledHolder::Resting(stage) => format!("{behind} that rests in the stage {stage}"),
     }
 }
 
@@ -77,6 +87,9 @@ impl StageMessage<'_> {
             (_, None) => vec!["no worker is known (not all nodes have reported)".to_owned()],
             (_, Some(workers)) => self.describe_work(stage, workers),
         };
+        if let Some(holder) = &stage.behind {
+            facts.insert(0, describe_holder(holder));
+        }
         facts.extend(stage.looping.map(|(uuid, returns)| {
             let task = describe_task(uuid, self.names_tasks);
             format!("{task} has returned to the stage {state} {returns} times, which may be an endless loop")
@@ -102,6 +115,9 @@ impl StageMessage<'_> {
     fn describe_work(&self, stage: &LateStage, workers: &QueueWorkers) -> Vec<String> {
         if let Some(overdue) = self.overdue(workers) {
             return vec![overdue];
+        }
+        if stage.behind.is_some() && workers.busy < workers.connected {
+            return Vec::new();
         }
         let is_limited = self.is_limited || self.limited_stages.contains(&&*stage.state);
         if !is_limited && workers.idle_push == workers.connected {

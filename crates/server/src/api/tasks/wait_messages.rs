@@ -283,10 +283,8 @@ fn order_reason(
 ) -> Result<WaitReason, StoreError> {
     let key = wait_reasons::ordering_key(view, task);
     let holder = wait_reasons::find_order_holder(view, task)?;
-    let stalled = holder.as_ref().filter(|it| is_stalled(view, it, task, now));
-    let remedy = stalled.map_or_else(String::new, |it| {
-        format!("; it {}", format_key_remedy(&it.queue, &it.current_state))
-    });
+    let remedy =
+        (holder.as_ref()).map_or_else(String::new, |it| locate_holder(view, it, task, now));
     let holder = holder.filter(|_| may_learn_uuids(caller, &task.queue));
     let earlier = match &holder {
         Some(row) if row.is_in_flight() && !row.worker.is_empty() => {
@@ -303,6 +301,20 @@ fn order_reason(
         reason("order", text),
         holder.map(|row| row.uuid),
     ))
+}
+
+/// Says where the holder of `task`'s key waits, and why, unless it is running or in the same stage.
+fn locate_holder(view: &dyn View, holder: &Task, task: &Task, now: Now) -> String {
+    let (queue, state) = (&holder.queue, &holder.current_state);
+    if is_stalled(view, holder, task, now) {
+        format!("; it {}", format_key_remedy(queue, state))
+    } else if holder.is_in_flight() || *state == task.current_state {
+        String::new()
+    } else if view.controls().is_state_paused(queue, state) {
+        format!("; it waits in the stage {state}, which is paused")
+    } else {
+        format!("; it waits in the stage {state}")
+    }
 }
 
 /// Whether the holder of `task`'s key is dead, or rests in another stage that has no workers.
@@ -335,7 +347,7 @@ fn may_learn_uuids(caller: Option<&Caller>, queue: &str) -> bool {
 fn limit_reason(task: &Task, limit: &Limit, usage: &LimitUse) -> WaitReason {
     let name = match &*usage.key {
         "" => format!("`{}`", usage.limit),
-        key => format!("`{}` of {key}", usage.limit),
+        key => format!("`{}` of {}", usage.limit, group_key::for_display(key)),
     };
     if usage.paused_until > 0 {
         return pause(

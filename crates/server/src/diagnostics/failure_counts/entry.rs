@@ -55,6 +55,8 @@ pub struct FailureEntry {
     /// When the last attempt failed, in nanoseconds since 1970. For a dead task without a failed attempt, the time of
     /// its last update.
     pub failed_ns: i64,
+    /// When it last failed before its latest move.
+    pub failed_before_move_ns: Option<i64>,
     /// Whether it is retried because its handler asked for that, without an error.
     pub is_requested: bool,
     /// Whether its retries have kept failing.
@@ -104,6 +106,7 @@ impl FailureEntry {
             expired_leases,
             first_expiry_ns,
             failed_ns,
+            failed_before_move_ns: task.failure_before_move().map(|it| it.at_ns),
             is_requested,
             declined_for_ns: task.declined_for_ns,
             is_persistent: !task.is_dead && !is_requested && has_failed_for_long,

@@ -1,4 +1,4 @@
-//! Tasks that fail again after their count of failed attempts was reset, by a requeue or a saved step. The statistics
+//! Tasks that fail again after their count of failed attempts was reset, by a requeue, a saved step or a move. The statistics
 //! count each of those failures as a first one, so incidents subtract them to count distinct tasks.
 
 use std::collections::BTreeMap;
@@ -15,12 +15,15 @@ const MAX_ENTRIES: usize = 20_000;
 pub struct RepeatedFailures(BTreeMap<(i64, i64, Name), u64>);
 
 impl RepeatedFailures {
-    pub(super) fn record(&mut self, before: &FailureEntry, after: &FailureEntry) {
-        let was_reset = !before.requeued.is_empty() || before.extras.steps.is_some();
-        if was_reset && (before.extras.failures, after.extras.failures) == (0, 1) {
+    pub(super) fn record(&mut self, before: Option<&FailureEntry>, after: &FailureEntry) {
+        let is_first =
+            before.is_none_or(|it| it.extras.failures == 0) && after.extras.failures == 1;
+        let reset = before.filter(|it| !it.requeued.is_empty() || it.extras.steps.is_some());
+        let previous_ns = reset.map(|it| it.failed_ns).or(after.failed_before_move_ns);
+        if is_first && let Some(previous_ns) = previous_ns {
             let key = (
                 after.failed_ns / MINUTE_NS,
-                before.failed_ns / MINUTE_NS,
+                previous_ns / MINUTE_NS,
                 after.queue.clone(),
             );
             *self.0.entry(key).or_default() += 1;

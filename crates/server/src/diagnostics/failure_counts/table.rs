@@ -9,7 +9,7 @@ use super::metadata_counts::MetadataCounts;
 use super::minute_counts::MinuteCounts;
 use super::repeats::RepeatedFailures;
 use super::stage_counts::StageCounts;
-use crate::store::rows::Name;
+use crate::store::rows::{DEFAULT_STATES, Name, is_custom_state};
 
 /// The maximum number of cause and queue pairs. Once it is reached, new causes are counted together until the next
 /// restart.
@@ -24,6 +24,8 @@ const MAX_DEAD_PARTS: usize = 1000;
 const MAX_POISON_TASKS: usize = 1000;
 /// After this long without a failure, the next one begins a new series.
 const SERIES_GAP_NS: i64 = 240_000_000_000;
+/// The maximum number of stages that a series names.
+const MAX_SERIES_STAGES: usize = 256;
 /// How long a cause without tasks is retained after its last failure.
 const RETENTION_NS: i64 = 24 * 3_600_000_000_000;
 
@@ -74,12 +76,16 @@ pub struct CauseGroup {
     pub last_ns: i64,
     /// The time of the last failure that made a task dead, in nanoseconds since 1970.
     pub last_death_ns: i64,
+    /// The full error and the task of that failure.
+    pub last_death: (Name, Uuid),
     /// The full error of the last failure.
     pub last_error: Name,
     /// The task that failed last.
     pub last_uuid: Uuid,
     /// The tasks' metadata values, which show whom the cause affects.
     pub values: MetadataCounts,
+    /// The same for the dead tasks alone.
+    pub dead_values: MetadataCounts,
     stages: StageCounts,
     minutes: MinuteCounts,
     /// The latest series of failures. Operators still need to know who was affected after the tasks have finished.
@@ -93,6 +99,29 @@ pub struct FailureSeries {
     pub after_ns: i64,
     pub failures: u64,
     pub values: MetadataCounts,
+    custom_stages: BTreeSet<Name>,
+    has_default_stage: bool,
+}
+
+impl FailureSeries {
+    fn add(&mut self, task: &FailureEntry) {
+        self.failures += 1;
+        self.values.add(task);
+        if !is_custom_state(&task.stage) {
+            self.has_default_stage = true;
+        } else if self.custom_stages.len() < MAX_SERIES_STAGES {
+            self.custom_stages.insert(task.stage.clone());
+        }
+    }
+
+    /// The stages in which the attempts failed.
+    pub fn stages(&self) -> Vec<&str> {
+        let mut stages: Vec<&str> = self.custom_stages.iter().map(|it| &**it).collect();
+        if self.has_default_stage {
+            stages.push(&DEFAULT_STATES.0);
+        }
+        stages
+    }
 }
 
 /// The counts of requeued tasks that have not finished.
@@ -114,8 +143,10 @@ impl FailureTable {
             }
             CountUpdate::Changed(before, after) => {
                 let mut has_failed = true;
+                if let Some(after) = &after {
+                    self.repeats.record(before.as_ref(), after);
+                }
                 if let (Some(before), Some(after)) = (&before, &after) {
-                    self.repeats.record(before, after);
                     let is_counted =
                         after.is_dead || after.extras.failures != before.extras.failures;
                     has_failed = is_counted && after.failed_ns != before.failed_ns;
@@ -159,7 +190,11 @@ impl FailureTable {
             match task.is_dead {
                 true => {
                     group.dead += 1;
-                    group.last_death_ns = group.last_death_ns.max(task.failed_ns);
+                    group.dead_values.add(task);
+                    if task.failed_ns >= group.last_death_ns {
+                        group.last_death_ns = task.failed_ns;
+                        group.last_death = (task.extras.last_error.clone(), task.uuid);
+                    }
                 }
                 false => group.retried += 1,
             }
@@ -188,7 +223,10 @@ impl FailureTable {
         if let Some(cause) = &task.cause {
             let group = self.group_mut(cause, &task.queue);
             match task.is_dead {
-                true => group.dead = group.dead.saturating_sub(1),
+                true => {
+                    group.dead = group.dead.saturating_sub(1);
+                    group.dead_values.remove(task);
+                }
                 false => group.retried = group.retried.saturating_sub(1),
             }
             group.values.remove(task);
@@ -210,8 +248,7 @@ impl FailureTable {
                 ..FailureSeries::default()
             };
         }
-        group.series.failures += 1;
-        group.series.values.add(task);
+        group.series.add(task);
         if task.failed_ns >= group.last_ns {
             group.last_ns = task.failed_ns;
             group.last_error = task.extras.last_error.clone();

@@ -146,7 +146,12 @@ pub fn add(
     }
     for (queue, delay) in queues {
         let times = (acceptable.default_ns, now_ns);
-        incidents.extend(stage_backlogs::paused_incident(queue, &delay.stages, times));
+        incidents.extend(stage_backlogs::paused_incident(
+            queue,
+            &delay.stages,
+            roster,
+            times,
+        ));
         let Some(mut backlog) = stalls::backlog_incident(queue, delay, now_ns).map(Entry::from)
         else {
             continue;

@@ -111,8 +111,11 @@ pub fn describe_affected(incident: &mut Incident, groups: &[&CauseGroup]) -> Vec
     let shared = (!shared.is_empty()).then(|| format!("all with {}", shared.join(", ")));
     let widest = widest.map(|(count, key)| format!("{} affected", format_count(count, key)));
     let common = (!common.is_empty()).then(|| format!("most with {}", common.join(", ")));
-    let stages = groups.iter().flat_map(|group| group.stages());
-    let stages = describe_stages(stages.map(|(stage, ..)| stage));
+    // A long backoff outlasts a series of failures.
+    let live = groups.iter().flat_map(|group| group.stages());
+    let retrying = live.filter_map(|(stage, _, retried)| (retried > 0).then_some(stage));
+    let failed = groups.iter().flat_map(|group| group.series.stages());
+    let stages = describe_stages(failed.chain(retrying));
     [stages, shared, common, widest, workers]
         .into_iter()
         .flatten()

@@ -8,6 +8,7 @@ use crate::diagnostics::incident_log::{Entry, Part};
 use crate::diagnostics::worker_roster::Roster;
 use crate::proto::v1alpha1::Incident;
 use crate::read::acceptable_wait::AcceptableWait;
+use crate::read::intended_waits::StalledHolder;
 use crate::read::overview::QueueSummary;
 
 /// Restricts a backlog to its late stages. Each that exceeds its acceptable wait is a cause, and so is the loss of its workers.
@@ -57,14 +58,23 @@ fn is_overdue(stage: &LateStage, (default_ns, now_ns): (Option<i64>, i64)) -> bo
 }
 
 /// The incident for stages whose pause may have been forgotten, as for a paused queue. The pause of a state without
-/// workers only declares that its tasks rest.
+/// workers only declares that its tasks rest, unless others wait for their ordering keys.
 pub fn paused_incident(
     queue: &QueueSummary,
     stages: &[LateStage],
+    roster: &Roster,
     times: (Option<i64>, i64),
 ) -> Option<Entry> {
     let settings = queue.settings.as_ref().filter(|it| !it.is_paused)?;
-    let paused = stages.iter().filter(|stage| stage.is_claimed);
+    let holds_keys = |stage: &LateStage| {
+        let holder = Some(StalledHolder::Paused(stage.state.clone()));
+        stages
+            .iter()
+            .any(|other| other.counts && other.behind == holder)
+    };
+    let paused = stages.iter().filter(|stage| {
+        stage.is_claimed || roster.is_attended(&queue.name, &stage.state) || holds_keys(stage)
+    });
     let mut paused = paused.filter_map(|it| Some((it, settings.paused_states.get(&*it.state)?)));
     let (stage, pause) = paused.find(|(stage, it)| {
         it.until_ns == 0 || matches!(stage.acceptable, AcceptableWait::UpTo(_))

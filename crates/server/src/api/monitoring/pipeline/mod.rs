@@ -85,7 +85,7 @@ impl Query<'_> {
         let mut stages = link(order::sort(stages, queue));
         let acceptable = |stage: &PipelineStage| self.acceptable_wait(&stage.queue, &stage.state);
         let includes_now = self.window.end_ns() > self.now_ns;
-        let bottleneck = find_bottleneck(&stages, &acceptable, includes_now);
+        let bottleneck = find_bottleneck(&self.with_own_waits(&stages)?, &acceptable, includes_now);
         if let Some(at) = bottleneck {
             stages[at].is_bottleneck = true;
         }
@@ -128,6 +128,19 @@ impl Query<'_> {
                 .cloned();
         }
         Ok((all, has_more))
+    }
+
+    /// Omits the waits for ordering keys that are stalled elsewhere, which no worker of the stage could shorten.
+    fn with_own_waits(&self, stages: &[PipelineStage]) -> Result<Vec<PipelineStage>, StoreError> {
+        let mut stages = stages.to_vec();
+        for stage in &mut stages {
+            let (queue, state) = (stage.queue.as_str(), stage.state.as_str());
+            if self.intended.stalled_holder(queue, state)?.is_some() {
+                let since_ns = self.intended.longest_unblocked(queue, state)?;
+                stage.longest_wait_ms = stage.longest_wait_ms.min(age_ms(since_ns, self.now_ns));
+            }
+        }
+        Ok(stages)
     }
 
     fn may_read(&self, queue: &str) -> bool {
