@@ -8,5 +8,6 @@ pub mod permissions;
 pub mod tls;
 pub mod token;
 pub mod unknown_function;
+pub mod unknown_key;
 pub mod unknown_queue;
 pub mod watch;

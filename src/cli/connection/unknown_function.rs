@@ -7,7 +7,7 @@ use corndogs_console::escape::escape_name;
 use corndogs_console::notice::print_note;
 
 use super::client::{ClientFlags, TaskService};
-use super::unknown_queue::unknown_queue_message;
+use super::unknown_queue::{fetch_used_stages, unknown_queue_message, unused_stage_warning};
 use crate::cli::flags::request_fields::FUNCTION_KEY;
 use crate::cli::output::name_hints;
 use crate::clock;
@@ -22,10 +22,16 @@ pub async fn warn_if_unknown(client: &ClientFlags, queue: &str, function: &str) 
     }
 }
 
-/// Explains why nothing matches a filter, if its queue or function is unknown.
+/// Explains why nothing matches a filter, if its queue, stage or function is unknown.
 pub async fn unknown_name_message(client: &ClientFlags, filter: &TaskFilter) -> Option<String> {
     if let Some(message) = unknown_queue_message(client, &filter.queue).await {
         return Some(message);
+    }
+    if !filter.stage.is_empty() && !filter.queue.is_empty() {
+        let used = fetch_used_stages(client, &filter.queue).await;
+        if let Some(message) = unused_stage_warning(&used, &filter.stage) {
+            return Some(message);
+        }
     }
     unknown_function_message(client, &filter.queue, filter.metadata.get(FUNCTION_KEY)?).await
 }

@@ -13,8 +13,8 @@ use crate::cli::output::command_result::{CommandOutput, OutputFormat};
 use crate::cli::output::name_hints;
 use crate::clock;
 use crate::proto::v1alpha1::{
-    GetQueueFiguresRequest, GetQueueFiguresResponse, GetQueueRequest, GetQueuesRequest,
-    ListQueueSettingsRequest, QueueSettings,
+    GetPipelineRequest, GetQueueFiguresRequest, GetQueueFiguresResponse, GetQueueRequest,
+    GetQueuesRequest, ListQueueSettingsRequest, QueueSettings,
 };
 
 /// How long a queue counts as known after its last task. Servers keep statistics slightly longer.
@@ -108,7 +108,17 @@ pub async fn fetch_used_stages(client: &ClientFlags, queue: &str) -> BTreeSet<St
     let stages = lines.filter(|line| {
         line.waiting + line.delayed > 0 || line.events.as_ref().is_some_and(|it| it.claimed > 0)
     });
-    stages.map(|line| line.state).collect()
+    let mut stages: BTreeSet<String> = stages.map(|line| line.state).collect();
+    // The pipeline lists few stages, but includes those that tasks have left without a claim.
+    let request = GetPipelineRequest {
+        queue: queue.to_owned(),
+        since: clock::wall_ns().saturating_sub(LOOKBACK_NS),
+        until: 0,
+    };
+    let pipeline = client.read(request, TaskService::get_pipeline).await;
+    let all = pipeline.unwrap_or_default().stages.into_iter();
+    stages.extend(all.filter(|it| it.queue == queue).map(|it| it.state));
+    stages
 }
 
 /// Returns a warning if a queue's tasks have waited in some states, but not in this one.
@@ -119,6 +129,12 @@ pub fn unused_stage_warning(used: &BTreeSet<String>, state: &str) -> Option<Stri
     let meant = name_hints::did_you_mean(state, used.iter().cloned());
     let state = escape_name(state);
     Some(format!("no task has waited in the state {state}{meant}"))
+}
+
+/// Returns a warning about a deadline's target only if a used state is similar, because a new target is normally unused.
+pub fn mistyped_target_warning(used: &BTreeSet<String>, target: &str) -> Option<String> {
+    let is_similar = !name_hints::did_you_mean(target, used.iter().cloned()).is_empty();
+    unused_stage_warning(used, target).filter(|_| is_similar && !target.is_empty())
 }
 
 /// Whether the queue has tasks, or has recently had some.

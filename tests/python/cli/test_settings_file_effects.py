@@ -125,3 +125,27 @@ def test_schedules_show_their_next_tick(sh: Settings) -> None:
     assert re.match(r"next tick: .*-02-29T04:00.*, instead of .*-02-29T03:00", changed)
     for stopping in [effects(sh, file + "paused = true"), effects(sh, "[queue.q]", "--prune")]:
         assert re.match(r"would no longer tick at .*-02-29T03:00", stopping[0])
+
+
+@pytest.mark.parametrize("option", ["--rate-limit 5/s", "--concurrency 2", "--rate-limit 5/m --concurrency 2"])
+def test_export_of_a_queue_with_only_limits_of_a_stage_is_accepted(sh: Settings, option: str) -> None:
+    sh(f"queue set docs --stage enrich {option}")
+    file = sh.export()
+    assert sh.diff(file, "--prune", DONE) == "No changes.\n"
+    sh.apply("[queue.docs]")
+    assert not sh.limits()
+    sh.apply(file)
+    assert sh.export() == file
+
+
+def test_likely_mistakes_get_warnings(sh: Settings) -> None:
+    for state in "review", "lapsed":
+        sh(f"task submit -q docs --state {state} --metadata tenant=acme")
+    stage, typo = "[queue.docs.stage.review]\nmax-wait = '1d'\n", "no sampled task has the metadata key tennant: did you mean tenant?"
+    for file in "[queue.docs]\norder-by = 'tennant'", "[limit.l]\nby = 'tennant'\namount = 1":
+        assert typo in effects(sh, file)
+        assert "sampled" not in sh.diff(file.replace("tennant", "tenant"))
+    assert effects(sh, stage + "after-max-wait = 'lapsd'") == ["no task has waited in the state lapsd: did you mean lapsed?"]
+    assert effects(sh, stage + "after-max-wait = 'escalate'") == []
+    assert "shorter than its acceptable-wait" in sh.diff(stage + "acceptable-wait = '2d'")
+    assert "[limit.NAME]" in sh.apply(stage + "smooth = true", code=USAGE)

@@ -1,9 +1,11 @@
 """An operator pauses one stage of a pipeline, finds the tasks that died there, and retries them."""
 
 import re
+import subprocess
 
 import pytest
 from polling import until
+from servers import BINARY, PATIENCE, environment
 from test_cli import USAGE
 from test_daily_use import note
 from test_guesses import Shell
@@ -135,3 +137,30 @@ def test_misplaced_flags_are_rejected_and_unknown_stages_reported(sh):
 def test_limit_shows_its_stage(sh):
     assert re.search(r"stage: +paid", sh.text("limit set api -q orders --stage paid --by tenant --amount 5 --per 1s"))
     assert "in the stage paid of orders" in sh.text("limit get api")
+
+
+def test_stage_that_only_people_have_emptied_is_no_typo(sh):
+    uuid = sh.order("new")
+    sh("task claim -q orders --state new")
+    sh(f"task update {uuid} --attempt 1 --new-state review")
+    sh(f"task update {uuid} --state review --new-state paid")
+    for line in ["queue set orders --stage review --max-wait 6d", "queue pause orders --stage review"]:
+        assert "warning" not in sh.text(line), line
+    assert "warning" in sh.text("queue pause orders --stage new-working")
+
+
+def test_mistyped_stage_of_a_filter_gets_a_suggestion(sh):
+    sh.dead_order("paid")
+    assert "piad: did you mean paid?" in note(sh, "task list -q orders --stage piad")
+    command = [BINARY, "dead", "requeue", "-q", "orders", "--stage", "piad", *sh.address]
+    ran = subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=PATIENCE, check=False)
+    assert "piad: did you mean paid?" in ran.stderr
+
+
+def test_mistyped_metadata_key_gets_a_suggestion_and_a_readable_placeholder(sh):
+    uuids = [sh.order("new", "--metadata tenant=acme") for _ in range(2)]
+    assert "tennant: did you mean tenant?" in sh.text("limit set api -q orders --by tennant --amount 1 --per 1h")
+    until(lambda: not sh("limit list").get("preparing"))
+    sh("task claim -q orders --state new")
+    assert "`api` of (no key):" in sh.text(f"task get {uuids[1]}")
+    assert "tennant: did you mean tenant?" in sh.text("queue set orders --group-by tennant")

@@ -19,8 +19,8 @@ use self::display::{format_limits, format_queue_limits, format_settings};
 pub use self::ownership::{owning_queue, resembles_setting};
 pub use self::stage_support::{check_stage_settings, check_stage_support};
 use crate::cli::connection::client::{ClientFlags, MutationFlags, TaskService};
-use crate::cli::connection::unknown_queue;
 use crate::cli::connection::watch::WatchFlag;
+use crate::cli::connection::{unknown_key, unknown_queue};
 use crate::cli::flags::amounts::{collect_units, parse_pause_duration};
 use crate::cli::flags::amounts::{parse_amount, parse_override, parse_period};
 use crate::cli::flags::request_fields::parse_list_item;
@@ -207,6 +207,7 @@ impl SetLimit {
             if !limit.stage.is_empty() {
                 unknown_queue::warn_if_no_stage(client, queue, &limit.stage).await;
             }
+            unknown_key::warn_if_mistyped(client, queue, limit.by.clone()).await;
         }
         if let Some(warning) = warning {
             print_note(&warning);

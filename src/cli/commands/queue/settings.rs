@@ -14,7 +14,7 @@ use super::stage::{clear_stage_request, find_stage, stage_request};
 use super::{rate_limit, retention};
 use crate::cli::commands::limit::{add_key_hint, check_stage_settings};
 use crate::cli::connection::client::{MutationFlags, TaskService};
-use crate::cli::connection::unknown_queue;
+use crate::cli::connection::{unknown_key, unknown_queue};
 use crate::cli::flags::confirmation::ConfirmationFlag;
 use crate::cli::flags::given::GivenFlags;
 use crate::cli::output::command_result::CommandOutput;
@@ -76,6 +76,9 @@ impl SetQueue {
         let request = self
             .queue_flags
             .into_request(self.queue, &self.shared, backoff)?;
+        let keys = request.order_by.iter().chain(&request.group_by);
+        let keys: Vec<String> = keys.cloned().collect();
+        unknown_key::warn_if_mistyped(client, &request.queue, keys).await;
         if !self.confirmation.yes {
             retention::confirm_deletions(client, &request, &self.confirmation).await?;
         }

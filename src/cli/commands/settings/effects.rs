@@ -7,13 +7,14 @@ use corndogs_console::escape::escape_name;
 use corndogs_console::timestamp::format_timestamp;
 use futures::{StreamExt, TryStreamExt, stream};
 
-use super::objects::{CONCURRENT_CALLS, Kind, Settings};
+use super::objects::{CONCURRENT_CALLS, Id, Kind, Settings};
 use super::plan::{Change, KeyChange, Plan};
 use super::stage_effects::{self, time_limit};
 use crate::cli::commands::limit::{fetch_limits, owning_queue};
 use crate::cli::commands::queue::affected_tasks::{PAGE_SIZE, ago, count, get_queue, list_tasks};
 use crate::cli::commands::queue::retention;
 use crate::cli::connection::client::ClientFlags;
+use crate::cli::connection::unknown_key::mistyped_keys;
 use crate::cli::connection::unknown_queue::{fetch_used_queues, has_had_tasks};
 use crate::cli::output::name_hints::did_you_mean;
 use crate::proto::durable;
@@ -83,7 +84,25 @@ impl Cluster<'_> {
         }
         let unused = self.unused_queues(change).await?;
         change.effects.extend(unused);
+        let mistyped = self.mistyped_keys(&change.id).await;
+        change.effects.extend(mistyped);
         Ok(())
+    }
+
+    /// Warns about newly named metadata keys that resemble those of the tasks.
+    async fn mistyped_keys(&self, id: &Id) -> Vec<String> {
+        let named = self.current.metadata_keys(id);
+        let mut keys = self.wanted.metadata_keys(id);
+        keys.retain(|key| !named.contains(key));
+        let mut queues = self.wanted.queues_of(id);
+        if queues.is_empty() {
+            queues.push(String::new());
+        }
+        let mut warnings = BTreeSet::new();
+        for queue in queues.iter().take(MAX_NAMED) {
+            warnings.extend(mistyped_keys(self.client, queue, keys.clone()).await);
+        }
+        warnings.into_iter().collect()
     }
 
     /// The effects of changing the limits that enforce the settings of a queue and its stages.
@@ -426,7 +445,10 @@ fn name_keys(effect: &str, mut keys: Vec<(String, i64, i64)>) -> Option<String> 
         .take(MAX_NAMED)
         .map(|(key, used, amount)| match key.as_str() {
             "" => format!("all tasks ({used} of {amount})"),
-            key => format!("{} ({used} of {amount})", escape_name(key)),
+            key => {
+                let key = escape_name(&group_key::for_display(key));
+                format!("{key} ({used} of {amount})")
+            }
         });
     let mut named: Vec<String> = named.collect();
     if keys.len() > MAX_NAMED {

@@ -135,6 +135,9 @@ impl FlagTable {
             _ if fold(key) == "paused" => {
                 format!("; use `corndogs {noun} pause{option}`, which a file never undoes")
             }
+            _ if noun == "queue" && ["smooth", "count-from-end"].map(fold).contains(&fold(key)) => {
+                "; it is an option of a named limit, so use a table [limit.NAME] instead of rate-limit".to_owned()
+            }
             similar if !similar.is_empty() => similar,
             _ if value.is_table() => {
                 let quoted = escape_name(&quote_key(&format!("{name}.{key}")));

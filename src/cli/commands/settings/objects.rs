@@ -156,6 +156,18 @@ impl Settings {
         }
     }
 
+    /// The metadata keys by which an object orders, groups or limits tasks.
+    pub fn metadata_keys(&self, Id { kind, name }: &Id) -> Vec<String> {
+        match (kind, self.queues.get(name), self.limits.get(name)) {
+            (Kind::Queue, Some(queue), _) => {
+                let keys = queue.order_by.iter().chain([&queue.group_by]);
+                keys.cloned().collect()
+            }
+            (Kind::Limit, _, Some(limit)) => limit.by.clone(),
+            _ => Vec::new(),
+        }
+    }
+
     /// The schedules that applications have declared.
     pub fn application_schedules(&self) -> impl Iterator<Item = Id> {
         let schedules = self.schedules.values().filter(|s| is_applications(s));

@@ -1,6 +1,8 @@
 //! A dry run of changes to queues and limits. The server's own validation and state machine run in memory, so none of
 //! their rules is repeated here.
 
+use std::collections::BTreeSet;
+
 use corndogs_console::CommandError;
 use corndogs_server::api::queues::{
     current_settings, limit_changes, limits_response, translate_set_queue,
@@ -9,7 +11,7 @@ use corndogs_server::api::queues::{
 use super::file::SettingsFile;
 use super::objects::{Id, Kind, Settings};
 use super::writes::Write;
-use crate::cli::commands::limit::resembles_setting;
+use crate::cli::commands::limit::{owning_queue, resembles_setting};
 use crate::cli::commands::queue::find_stage;
 use crate::proto::durable::{Command, LogEntry, RaiseVersion, command};
 use crate::proto::v1alpha1::{Limit, QueueSettings, RateLimit, SetQueueRequest};
@@ -89,10 +91,16 @@ impl Replica {
 
     pub fn settings(&self) -> Settings {
         let controls = self.0.controls();
-        let queues = controls.iter();
-        let queues = queues.map(|(queue, _)| current_settings(&self.0, queue));
         let limits: Vec<_> = controls.limits().iter().cloned().collect();
-        Settings::new(queues, limits_response(&limits).limits)
+        let limits = limits_response(&limits).limits;
+        let mut names: BTreeSet<&str> = controls.iter().map(|(queue, _)| &**queue).collect();
+        // A queue whose only settings are limits has no stored settings.
+        names.extend(limits.iter().filter_map(owning_queue));
+        let queues: Vec<QueueSettings> = names
+            .into_iter()
+            .map(|queue| current_settings(&self.0, queue))
+            .collect();
+        Settings::new(queues, limits)
     }
 }
 

@@ -1,15 +1,19 @@
 //! Describes what a change of a stage's settings would do to the current tasks.
 
+use std::collections::BTreeSet;
+
 use corndogs_console::CommandError;
 use corndogs_console::escape::escape_name;
 
 use crate::cli::commands::queue::affected_tasks::{ago, count, list_tasks};
 use crate::cli::commands::queue::{deadline_state, find_stage};
 use crate::cli::connection::client::ClientFlags;
-use crate::cli::connection::unknown_queue::{fetch_used_stages, unused_stage_warning};
+use crate::cli::connection::unknown_queue::{
+    fetch_used_stages, mistyped_target_warning, unused_stage_warning,
+};
 use crate::proto::v1alpha1::{GetQueueResponse, QueueSettings, StageSettings, TaskFilter};
 
-/// The effects of deadlines and released keys, and a warning for each new stage that may be mistyped.
+/// The effects of deadlines and released keys, and warnings about likely mistakes.
 pub async fn describe(
     client: &ClientFlags,
     old: &GetQueueResponse,
@@ -44,17 +48,37 @@ pub async fn describe(
                 .extend(tasks.map(|tasks| format!("would move {tasks} from {name} to {target}")));
         }
     }
-    let is_new = |stage: &&StageSettings| find_stage(&own, &stage.stage).is_none();
-    let added: Vec<&StageSettings> = new.stages.iter().filter(is_new).collect();
-    if !added.is_empty() {
+    let is_changed = |stage: &&StageSettings| find_stage(&own, &stage.stage) != Some(*stage);
+    let changed: Vec<&StageSettings> = new.stages.iter().filter(is_changed).collect();
+    if !changed.is_empty() {
         let used = fetch_used_stages(client, &new.queue).await;
-        effects.extend(
-            added
-                .iter()
-                .filter_map(|stage| unused_stage_warning(&used, &stage.stage)),
-        );
+        for stage in changed {
+            effects.extend(mistakes(find_stage(&own, &stage.stage), stage, &used));
+        }
     }
     Ok(effects)
+}
+
+/// Warnings about a changed stage. `used` has the states in which the queue's tasks have waited.
+fn mistakes(
+    old: Option<&StageSettings>,
+    new: &StageSettings,
+    used: &BTreeSet<String>,
+) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if old.is_none() {
+        warnings.extend(unused_stage_warning(used, &new.stage));
+    }
+    if old.is_none_or(|old| old.after_max_wait != new.after_max_wait) {
+        warnings.extend(mistyped_target_warning(used, &new.after_max_wait));
+    }
+    if (1..new.acceptable_wait).contains(&new.max_wait) {
+        warnings.push(format!(
+            "the stage {} would never be reported as late, because its max-wait is shorter than its acceptable-wait",
+            escape_name(&new.stage)
+        ));
+    }
+    warnings
 }
 
 /// The time limit of the attempts in a stage.

@@ -21,7 +21,10 @@ const isBlocked = use => Boolean(use.firstUuid || use.firstNeeds || number(use.p
 /** Keys with blocked tasks come first, then those with the highest utilization. */
 const byUrgency = (a, b) => (number(b.waiting) > 0 && isBlocked(b)) - (number(a.waiting) > 0 && isBlocked(a)) || utilization(b) - utilization(a);
 
-const Usage = ({ use }) => (number(use.amount) ? html`<progress max="1" value=${utilization(use)} aria-label=${`${use.key || use.limit}: usage`}></progress> ${count(usage(use))} of ${count(use.amount)}` : count(usage(use)));
+/** A key without the control character that marks a missing value. */
+const shownKey = use => (use.key ?? "").replaceAll("\u001e(no key)", "(no key)");
+
+const Usage = ({ use }) => (number(use.amount) ? html`<progress max="1" value=${utilization(use)} aria-label=${`${shownKey(use) || use.limit}: usage`}></progress> ${count(usage(use))} of ${count(use.amount)}` : count(usage(use)));
 
 const inQueues = ({ queues = [] }) => (queues.length ? html`<${QueueLinks} queues=${queues} />` : "all queues");
 
@@ -39,7 +42,7 @@ const pauseOfAll = ({ uses }) => uses.find(use => !use.key && number(use.pausedU
 function Warnings({ one: { limit, uses, uncounted: { missingKey, missingCost, lastUuid } = {} } }) {
   const skipped = (claims, why) => number(claims) > 0 && html`<p class="warning">Not counted: ${counted(claims, "claim")} without ${why}.${lastUuid && html` <a href=${link("task", lastUuid)}>Latest task</a>`}</p>`;
   return html`${skipped(missingKey, `the metadata key ${limit.by?.join(" or ")}`)}${skipped(missingCost, `a declared cost in ${limit.unit}`)}
-    ${uses.filter(use => use.oversizedNeeds).slice(0, LIST_KEYS).map(use => html`<p class="warning">${use.oversizedUuid ? html`Task <${TaskLink} uuid=${use.oversizedUuid} />` : "A task"} can never be claimed: it costs ${count(use.oversizedNeeds)}, and the limit${use.key && ` for ${use.key}`} is ${count(use.amount)}.</p>`)}`;
+    ${uses.filter(use => use.oversizedNeeds).slice(0, LIST_KEYS).map(use => html`<p class="warning">${use.oversizedUuid ? html`Task <${TaskLink} uuid=${use.oversizedUuid} />` : "A task"} can never be claimed: it costs ${count(use.oversizedNeeds)}, and the limit${use.key && ` for ${shownKey(use)}`} is ${count(use.amount)}.</p>`)}`;
 }
 
 const describeAmounts = amounts => Object.entries(amounts).slice(0, MAX_KEYS).map(([key, amount]) => `${key}: ${number(amount) ? count(amount) : "unlimited"}`).join(", ");
@@ -55,7 +58,7 @@ function Row({ one, may, again }) {
   const pause = pauseOfAll(one);
   const use = one.uses.find(use => use.key || !limit.by?.length);
   return html`<tr><td><a href=${link("limits", limit.name)}>${limit.name}</a>${pause && html`<span class="chip hot">paused</span>`}${isPreparing && html`<span class="chip">preparing</span>`}</td>
-    <td class="text">${describeLimit(limit)}<${Warnings} one=${one} /></td><td>${use?.key && html`<a class="soft" href=${link("limits", limit.name, { key: use.key })}>${use.key}</a>`}</td><td>${use && html`<${Usage} use=${use} />`}</td>
+    <td class="text">${describeLimit(limit)}<${Warnings} one=${one} /></td><td>${use?.key && html`<a class="soft" href=${link("limits", limit.name, { key: use.key })}>${shownKey(use)}</a>`}</td><td>${use && html`<${Usage} use=${use} />`}</td>
     <td class=${`n ${use && isBlocked(use) && number(use.waiting) ? "hot" : ""}`}>${countOrDash(use?.waiting)}</td><td class="text">${(use ?? pause) && nextRefill(use ?? pause)}${pause?.pauseReason && `: ${pause.pauseReason}`}</td>
     <td>${pause && html`<${ActionButton} run=${() => call("PauseLimit", { name: limit.name })} ask=${confirmResume(limit.name, () => waiting(limit.name))} dismiss="Keep paused" done=${again} disabled=${!may("operate")}>Resume</${ActionButton}>`}</td></tr>`;
 }
@@ -86,10 +89,10 @@ function Key({ limit, use, isAllPaused, may, again }) {
   const isPaused = !isAllPaused && number(use.pausedUntil) > 0;
   const pause = () => call("PauseLimit", { name: limit.name, key: use.key, pauseFor: 3600 });
   const resume = () => call("PauseLimit", { name: limit.name, key: use.key });
-  return html`<tr><td><a href=${tasksOf(limit, use.key)}>${use.key}</a>${isPaused && html`<span class="chip hot">paused</span>`}</td><td><${Usage} use=${use} /></td>
+  return html`<tr><td><a href=${tasksOf(limit, use.key)}>${shownKey(use)}</a>${isPaused && html`<span class="chip hot">paused</span>`}</td><td><${Usage} use=${use} /></td>
     <td class="n">${number(use.reserved) ? html`<a class="soft" href=${tasksOf(limit, use.key, "running")}>${count(use.reserved)}</a>` : "–"}</td><td class="n">${countOrDash(use.spent)}</td><td class=${`n ${isBlocked(use) && number(use.waiting) ? "hot" : ""}`}>${countOrDash(use.waiting)}</td>
     <td class="text">${nextRefill(use)}${isPaused && use.pauseReason && `: ${use.pauseReason}`}</td><td>${(use.firstUuid || use.firstNeeds) && html`<a class="soft" href=${use.firstUuid && link("task", use.firstUuid)}>needs ${count(use.firstNeeds)}</a>`}</td>
-    <td>${isPaused ? html`<${ActionButton} run=${resume} ask=${confirmResume(`${limit.name} for ${use.key}`, () => waiting(limit.name, use.key))} dismiss="Keep paused" done=${again} disabled=${!may("operate")}>Resume</${ActionButton}>` : html`<${ActionButton} run=${pause} ask=${async () => `Pause the limit ${limit.name} for ${use.key}? Workers cannot claim its tasks for 1 hour.`} confirm="Pause for 1 hour" done=${again} disabled=${!may("operate")}>Pause</${ActionButton}>`}</td></tr>`;
+    <td>${isPaused ? html`<${ActionButton} run=${resume} ask=${confirmResume(`${limit.name} for ${shownKey(use)}`, () => waiting(limit.name, use.key))} dismiss="Keep paused" done=${again} disabled=${!may("operate")}>Resume</${ActionButton}>` : html`<${ActionButton} run=${pause} ask=${async () => `Pause the limit ${limit.name} for ${shownKey(use)}? Workers cannot claim its tasks for 1 hour.`} confirm="Pause for 1 hour" done=${again} disabled=${!may("operate")}>Pause</${ActionButton}>`}</td></tr>`;
 }
 
 /** A limit's usage by key. */
