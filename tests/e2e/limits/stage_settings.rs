@@ -27,7 +27,12 @@ async fn set(api: &mut Api, request: SetQueueRequest) -> QueueSettings {
     assert_eq!(found.settings.as_ref(), Some(&settings));
     let list = ListQueueSettingsRequest::default();
     let listed = api.client.list_queue_settings(list).await.unwrap();
-    assert_eq!(listed.into_inner().queues, std::slice::from_ref(&settings));
+    let without_settings = QueueSettings {
+        queue: "docs".into(),
+        ..Default::default()
+    };
+    let expected = Vec::from_iter((settings != without_settings).then(|| settings.clone()));
+    assert_eq!(listed.into_inner().queues, expected);
     settings
 }
 

@@ -72,7 +72,8 @@ async fn key_behind_a_dead_or_resting_task_names_the_holder_and_the_remedy() {
     for (state, remedy) in [("dead", "requeue or cancel it"), ("shipped", command)] {
         set_queue(api, json!({"queue": state, "order_by": ["org"]})).await;
         api.submit(task(state, "org=a")).await.unwrap();
-        let holder = api.claim(claim(state)).await.unwrap().unwrap().uuid;
+        let from_queue = message(json!({ "queue": state }));
+        let holder = api.claim(from_queue).await.unwrap().unwrap().uuid;
         let update: UpdateTaskRequest =
             message(json!({"uuid": holder, "attempt": 1, "new_state": state}));
         api.client.update_task(update).await.unwrap();

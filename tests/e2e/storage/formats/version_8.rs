@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use super::version_6::{call, request};
 use super::version_7::with_reports;
 use super::{YEAR_S, version_5};
-use crate::common::Server;
 use crate::common::large_values::wait_for_state;
+use crate::common::{Server, wait_until};
 use crate::tasks::statuses::message;
 
 /// In the year 2020.
@@ -168,7 +168,8 @@ impl Fixture {
         self.requeue("dead-letter", "dead").await;
         self.requeue("timed-out", "charging").await;
         for queue in ["checkpoint", "stranded", "dead-letter", "timed-out"] {
-            assert!(self.base.claim(queue).await.is_some(), "{queue}");
+            // A failed task waits for the default backoff.
+            wait_until(queue, async || self.base.claim(queue).await).await;
         }
     }
 }
