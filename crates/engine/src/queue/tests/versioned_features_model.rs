@@ -66,6 +66,9 @@ impl Model {
         if !key.is_empty()
             && let Some(dead) = self.holder_of(queue, key)
         {
+            if self.tasks[dead].row.behind.is_some() {
+                self.let_go();
+            }
             self.tasks[dead].row.lose_key();
         }
     }
