@@ -197,6 +197,7 @@ def test_rust_sets_and_reads() -> None:
 
 
 def test_dashboard_form_has_a_field() -> None:
-    fields = blocks(source("crates/server/src/http/dashboard/queues/settings-form.js"), "const SECTIONS = {")
-    # Weights are edited in the table of groups, which test_dashboard_limits.py tests.
-    assert missing(fields, lambda name: rf'\bname: "{camel(name)}[".]') == ["weights"]
+    fields = blocks(source("crates/server/src/http/dashboard/queues/settings-form.js"), "export const RATE_FIELDS = ")
+    assert "const SECTIONS = {" in fields
+    # The first is a spelling of the rate limit. Weights are edited in the table of groups, which test_dashboard_limits.py tests.
+    assert missing(fields, lambda name: rf'(name: |backoffFields\()"{camel(name)}[".]') == ["max_claims_per_s", "weights"]
