@@ -13,7 +13,7 @@ export interface QueueSettings {
   maxInFlight: number | "off";
   /** At most `amount` tasks start in any period of `per`. `null` removes the limit. */
   rateLimit?: { amount: number; per: Span } | null;
-  /** Sets a `rateLimit` whose period is one second. It is ignored beside a `rateLimit` other than `null`. */
+  /** Sets a `rateLimit` whose period is one second. It is ignored beside a `rateLimit`, even `null`. */
   maxClaimsPerSecond: number | "off";
   /** The maximum number of waiting tasks; further submits throw {@link ResourceExhausted}. */
   maxWaiting: number | "off";
@@ -227,7 +227,7 @@ export class Queues {
       ...Object.fromEntries(SPANS.map((name) => [name, seconds(name, settings[name])])),
       ...Object.fromEntries(SPANS_OR_OFF.map((name) => [name, spanOf(name, settings[name])])),
       // Settings that were read have both.
-      maxClaimsPerS: rateLimit ? undefined : limitOf("maxClaimsPerSecond", maxClaimsPerSecond),
+      maxClaimsPerS: rateLimit === undefined ? limitOf("maxClaimsPerSecond", maxClaimsPerSecond) : undefined,
       rateLimit: rateLimitOf(rateLimit),
       maxBytes: limitOf("maxBytes", settings.maxBytes),
       defaultRetryBackoff: defaultBackoff === null ? {} : defaultBackoff && backoffOf(defaultBackoff),

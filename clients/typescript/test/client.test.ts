@@ -266,7 +266,13 @@ describe("a client", { concurrency: true }, () => {
     await client.limits.resume("calls", { allKeys: true });
     assert.ok((await client.limits.get("calls"))?.uses.every((use) => !use.pausedUntil));
     await client.limits.delete("calls");
-    assert.deepEqual(await client.limits.list(), []);
+    assert.ok((await client.limits.list()).every(({ name }) => name !== "calls"));
+  });
+
+  test("removes a rate limit from settings that were read", async () => {
+    const read = await client.queues.set("unthrottled", { rateLimit: { amount: 5, per: { seconds: 1 } } });
+    const { rateLimit, maxClaimsPerSecond } = await client.queues.set("unthrottled", { ...read, rateLimit: null });
+    assert.deepEqual([rateLimit, maxClaimsPerSecond], [undefined, "off"]);
   });
 
   test("disables the cache of fetch, and fails early if Retry-After exceeds retryFor", async () => {
